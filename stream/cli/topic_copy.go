@@ -43,7 +43,7 @@ func (Apps) CheckUndelete(ctx context.Context, s *command.Session, topic string)
 		}
 		switch {
 		case manifest == nil:
-		case isEntityPart && part.IsOfAny(manifest.Entities, topic):
+		case isEntityPart && part.IsOfAny(manifest.Entities, topic) && mayKeep(ctx, s, app, topic):
 			return entityRefusal
 		case slices.ContainsFunc(manifest.Stores, func(s deploy.ManifestStore) bool { return s.Changelog == topic }):
 			s.Warn("topic %s holds a permanent store of app %s, which will lack any changes that are newer than the copy", topic, app)
@@ -56,7 +56,7 @@ func (Apps) CheckUndelete(ctx context.Context, s *command.Session, topic string)
 // manifest, the topic's name decides.
 func remedyForOwnTopic(app string, manifest *deploy.Manifest, topic string) string {
 	isOwn := plan.IsCreatedName(app, topic)
-	isDispensable := isOwn && (strings.HasSuffix(topic, "-redrive") || topic == plan.ManifestTopicName(app) || topic == plan.ProgressTopic(app))
+	isDispensable := isOwn && (strings.HasSuffix(topic, plan.RedriveSuffix) || topic == plan.ManifestTopicName(app) || topic == plan.ProgressTopic(app))
 	feed, isFeed := plan.FeedName(app, strings.TrimSuffix(topic, plan.PositionSuffix))
 	if manifest != nil {
 		isOwn = isOwn && slices.Contains(manifest.InternalTopics(), topic)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
@@ -15,6 +17,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 )
 
 // CheckDeleteTopics refuses to delete a topic whose records can't be recomputed.
@@ -33,7 +36,7 @@ func (Apps) CheckAlterTopic(ctx context.Context, s *command.Session, topic strin
 		if !d.isEndangeredBy(set, remove) {
 			continue
 		}
-		if err := guard(ctx, s, d, "leave its retention, cleanup policy and timestamp type unchanged"); err != nil {
+		if err := guard(ctx, s, d, "use `leat topic alter` with --yes to change it anyway"); err != nil {
 			return err
 		}
 	}
@@ -88,7 +91,8 @@ func findDatabases(ctx context.Context, s *command.Session, names ...string) (fo
 	for _, app := range apps {
 		if manifest, _ := plantopic.ReadManifest(ctx, s.Client, app); manifest != nil {
 			for _, store := range slices.Concat(manifest.Stores, manifest.RetiredStores) {
-				if store.Kind == state.Events.String() {
+				isClaimed := store.Kind == state.Events.String() && slices.Contains(names, store.Changelog)
+				if isClaimed && mayKeep(ctx, s, app, store.Changelog) {
 					owners[store.Changelog] = app
 				}
 			}
@@ -112,6 +116,12 @@ func findDatabases(ctx context.Context, s *command.Session, names ...string) (fo
 		}
 	}
 	return found
+}
+
+// mayKeep reports whether an app could keep its data in a topic, as its plan claims. In doubt, it returns true, which protects the topic.
+func mayKeep(ctx context.Context, s *command.Session, app, topic string) bool {
+	isCredible, err := scope.IsCredible(ctx, s.Client, app, client.OnTopics(kmsg.ACLOperationWrite, topic)...)
+	return isCredible || err != nil
 }
 
 // hasCatalog reports whether a catalog describes an entity of this name.

@@ -33,6 +33,8 @@ func TestCommandsProtectEvents(t *testing.T) {
 			t.Errorf("%v: it says %q and fails with %v", args, out, err)
 		}
 	}
+	l.Refused("with --yes", "topic", "alter", events, "--config", "retention.ms=1000")
+	l.Run("", "topic", "alter", events, "--config", "retention.ms=1000", "--yes")
 	l.Run("", "topic", "alter", events, "--config", "retention.ms=-1")
 	l.Run("", "topic", "delete", events, "--yes")
 	for _, r := range m.Resources() {

@@ -96,7 +96,7 @@ func configSet(c *command.Connection, apps Apps) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return alterSettings(c, cmd, apps, resource, pairs, remove)
+			return alterSettings(c, cmd, apps, resource, pairs, remove, false)
 		},
 	}
 	cmd.Flags().StringArrayVar(&remove, "unset", nil, "reset `SETTING` to its default; may be repeated")
@@ -116,8 +116,9 @@ func parseSettings(pairs []string) (map[string]string, error) {
 	return set, nil
 }
 
-// alterSettings applies the name=value settings in pairs, and resets the settings in remove to their defaults.
-func alterSettings(c *command.Connection, cmd *cobra.Command, apps Apps, resource client.Resource, pairs, remove []string) error {
+// alterSettings applies the name=value settings in pairs, and resets the settings in remove to their defaults. Unless yes
+// is set, it refuses settings that would endanger an app's data.
+func alterSettings(c *command.Connection, cmd *cobra.Command, apps Apps, resource client.Resource, pairs, remove []string, yes bool) error {
 	set, err := parseSettings(pairs)
 	if err != nil {
 		return err
@@ -126,7 +127,7 @@ func alterSettings(c *command.Connection, cmd *cobra.Command, apps Apps, resourc
 		return fmt.Errorf("%s: nothing to change: give name=value or --unset name", resource)
 	}
 	return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
-		if topic := resource.Topic(); topic != "" {
+		if topic := resource.Topic(); topic != "" && !yes {
 			if err := apps.CheckAlterTopic(ctx, s, topic, set, remove); err != nil {
 				return err
 			}

@@ -201,6 +201,7 @@ func topicAlter(c *command.Connection, apps Apps) *cobra.Command {
 	var (
 		settings, remove []string
 		factor           int
+		yes              bool
 		f                moveFlags
 	)
 	cmd := f.addTo(&cobra.Command{
@@ -217,7 +218,7 @@ With --replication-factor, add or remove replicas of one or more topics instead.
 				if len(names) > 1 {
 					return errors.New("settings can only be changed for one topic at a time: run the command for each topic")
 				}
-				return alterSettings(c, cmd, apps, client.TopicResource(names[0]), settings, remove)
+				return alterSettings(c, cmd, apps, client.TopicResource(names[0]), settings, remove, yes)
 			}
 			if factor < 1 {
 				return fmt.Errorf("invalid --replication-factor %d: use 1 or more", factor)
@@ -227,6 +228,7 @@ With --replication-factor, add or remove replicas of one or more topics instead.
 	})
 	cmd.Flags().StringArrayVar(&settings, "config", nil, "topic setting as `name=value`; may be repeated")
 	cmd.Flags().StringArrayVar(&remove, "unset", nil, "reset the setting `name` to its default; may be repeated")
+	cmd.Flags().BoolVar(&yes, "yes", false, "change an unprotected topic even if that endangers an app's events or a vault's keys")
 	cmd.Flags().IntVar(&factor, "replication-factor", 0, "new number of replicas")
 	for _, name := range []string{"replication-factor", "plan", "at-once", "throttle"} {
 		cmd.MarkFlagsMutuallyExclusive("config", name)

@@ -2,6 +2,7 @@ package apphealth
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -19,23 +20,21 @@ func DescribeGroup(ctx context.Context, c *client.Client, name string) (*inspect
 	if err != nil || !strings.HasPrefix(group.Protocol, assign.ProtocolPrefix) {
 		return group, err
 	}
-	available := map[client.Partition]*inspect.GroupOffset{}
+	uncommitted := map[client.Partition]*inspect.GroupOffset{}
 	for i, o := range group.Offsets {
-		if o.End != nil {
-			available[client.Partition{Topic: o.Topic, Partition: o.Partition}] = &group.Offsets[i]
+		if o.End != nil && o.Committed == nil {
+			uncommitted[client.Partition{Topic: o.Topic, Partition: o.Partition}] = &group.Offsets[i]
 		}
 	}
-	begins, err := plantopic.BeginsAt(ctx, c, name, slices.Collect(maps.Keys(available)))
-	if client.IsOutage(err) {
+	begins, err := plantopic.BeginsAt(ctx, c, name, slices.Collect(maps.Keys(uncommitted)))
+	if client.IsOutage(err) || errors.Is(err, client.ErrNotAuthorized) { // a monitoring user may not read the plan
 		return group, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	for p, o := range available {
-		if o.Committed == nil {
-			o.Lag = new(max(0, *o.End-begins[p]))
-		}
+	for p, o := range uncommitted {
+		o.Lag = new(max(0, *o.End-begins[p]))
 	}
 	return group, nil
 }

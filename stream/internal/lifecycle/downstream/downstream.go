@@ -2,8 +2,8 @@
 // from repeating calls.
 //
 // It reads the manifests of the cluster's apps, and follows the repeated results from app to app until an operator
-// accumulates them; see [deploy.Description.FollowRepeats]. It can't see other Kafka consumers, or apps whose plan topics the
-// client may not describe.
+// accumulates them; see [deploy.Description.FollowRepeats]. It can't see other Kafka consumers. If ACLs may hide some apps
+// from the client, it warns of that.
 package downstream
 
 import (
@@ -11,23 +11,29 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
 // concurrentReads limits how many manifests are read at once.
 const concurrentReads = 8
+
+const hiddenAppsWarning = "the results in %s will be repeated, and apps that this user may not see could count them twice: " +
+	"to check all apps, ask an administrator to run the same command with --dry-run, or the program with --plan; " +
+	"to check one app, get the permission to read its plan topic"
 
 // Rewrite describes an operation that writes results again.
 type Rewrite struct {
@@ -90,7 +96,21 @@ func (r Rewrite) Find(ctx context.Context, c *client.Client) (found []Finding, e
 	if len(r.Topics) == 0 {
 		return nil, nil
 	}
-	others, err := readOthers(ctx, c, r.App)
+	topics, err := c.TopicNames(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("look for apps that read the outputs: %w", err)
+	}
+	warn := func(format string, args ...any) {
+		found = append(found, Finding{What: fmt.Sprintf(format, args...), Topic: r.Topics[0]})
+	}
+	// In practice, only a permission for all topics reveals the offsets topic.
+	if !slices.Contains(topics, metadata.OffsetsTopic) {
+		warn(hiddenAppsWarning, strings.Join(r.Topics, ", "))
+	}
+	others, err := readOthers(ctx, c, r.App, topics)
+	if err == nil {
+		err = dismissFalseClaims(ctx, c, others, reachedTopics(r.Topics, others))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("look for apps that read the outputs: %w", err)
 	}
@@ -100,19 +120,21 @@ func (r Rewrite) Find(ctx context.Context, c *client.Client) (found []Finding, e
 	}
 	all := reachedTopics(r.Topics, others)
 	for _, other := range others {
-		if other.unreadable != nil {
-			what := fmt.Sprintf("can't check whether app %q would count repeated results twice: %v", other.id, other.unreadable)
-			found = append(found, Finding{What: what, Topic: r.Topics[0]})
+		if other.Unreadable != nil {
+			warn("can't check whether app %q would count repeated results twice: %v", other.ID, other.Unreadable)
+		}
+		for _, topic := range other.dismissed {
+			warn("app %q was not checked for repeated results in topic %s, because the ACLs don't let it read that topic", other.ID, topic)
 		}
 		cause := slices.IndexFunc(r.Topics, func(topic string) bool { return other.harmFrom(reached[topic]) != "" })
 		if cause < 0 {
 			continue
 		}
 		f := Finding{What: other.harmFrom(all), Topic: r.Topics[cause]}
-		if slices.Contains(r.Accepted, other.id) {
+		if slices.Contains(r.Accepted, other.ID) {
 			f.What += ", which you have accepted"
 		} else {
-			consent := deploy.Command("add %s (Config.AcceptDuplicatesIn)", "--accept-duplicates-in "+other.id)
+			consent := deploy.Command("add %s (Config.AcceptDuplicatesIn)", "--accept-duplicates-in "+other.ID)
 			f.Accept = new(consent.To("go ahead anyway", deploy.LosesSomeData))
 		}
 		found = append(found, f)
@@ -120,14 +142,34 @@ func (r Rewrite) Find(ctx context.Context, c *client.Client) (found []Finding, e
 	return found, nil
 }
 
-// app is what the cluster says about another app. At most one of the fields after id is set.
+// app is what the cluster says about another app.
 type app struct {
-	id       string
-	manifest *deploy.Manifest
+	plantopic.Other
 	// rereads is set if a reset has forgotten the app's program. It lists the topics that fed state and still have records.
 	rereads []string
-	// unreadable is set if the client lacks a permission, or if a later release has written the manifest.
-	unreadable error
+	// dismissed lists the topics that the app claims to read, although its users may not.
+	dismissed []string
+}
+
+// dismissFalseClaims fills in [app.dismissed] for some topics.
+func dismissFalseClaims(ctx context.Context, c *client.Client, apps []*app, topics []string) error {
+	for _, a := range apps {
+		follow := a.followRepeats()
+		for _, topic := range topics {
+			repeats := follow(topic)
+			if len(repeats.Counters) == 0 && len(repeats.PassedOn) == 0 && !slices.Contains(a.rereads, topic) {
+				continue
+			}
+			isCredible, err := scope.IsCredible(ctx, c, a.ID, client.OnTopics(kmsg.ACLOperationRead, topic)...)
+			if err != nil {
+				return err
+			}
+			if !isCredible {
+				a.dismissed = append(a.dismissed, topic)
+			}
+		}
+	}
+	return nil
 }
 
 // reachedTopics returns the given topics, and those to which some apps pass their records on.
@@ -145,7 +187,13 @@ func reachedTopics(first []string, apps []*app) []string {
 }
 
 func (a *app) followRepeats() func(topic string) deploy.Repeats {
-	return cmp.Or(a.manifest, &deploy.Manifest{}).FollowRepeats()
+	follow := cmp.Or(a.Manifest, &deploy.Manifest{}).FollowRepeats()
+	return func(topic string) deploy.Repeats {
+		if slices.Contains(a.dismissed, topic) {
+			return deploy.Repeats{}
+		}
+		return follow(topic)
+	}
 }
 
 // harmFrom describes what repeated records in some topics would do to the app, or returns "".
@@ -153,55 +201,44 @@ func (a *app) harmFrom(topics []string) string {
 	var harms []string
 	follow := a.followRepeats()
 	for _, topic := range topics {
-		if slices.Contains(a.rereads, topic) {
-			harms = append(harms, fmt.Sprintf("topic %s would receive results again, and app %q, which was reset, would compute its state from both copies", topic, a.id))
+		if slices.Contains(a.rereads, topic) && !slices.Contains(a.dismissed, topic) {
+			harms = append(harms, fmt.Sprintf("topic %s would receive results again, and app %q, which was reset, would compute its state from both copies", topic, a.ID))
 		}
 		if counters := follow(topic).Counters; len(counters) > 0 {
-			harms = append(harms, fmt.Sprintf("topic %s would receive results again, and app %q would count them twice in %s", topic, a.id, strings.Join(counters, " and ")))
+			harms = append(harms, fmt.Sprintf("topic %s would receive results again, and app %q would count them twice in %s", topic, a.ID, strings.Join(counters, " and ")))
 		}
 	}
 	return strings.Join(harms, "; ")
 }
 
-// readOthers returns all apps that the client may see, except for rebuilds and the app with the ID own.
-func readOthers(ctx context.Context, c *client.Client, own string) (others []*app, err error) {
-	topics, err := c.Topics(ctx)
-	if err != nil {
-		return nil, err
-	}
+// readOthers returns the apps that have a plan among the topics, except for rebuilds and the app with the ID own.
+func readOthers(ctx context.Context, c *client.Client, own string, topics []string) (others []*app, err error) {
 	reading, ctx := errgroup.WithContext(client.WithScope(ctx, nil)) // no stored data of the app chooses these plans
 	reading.SetLimit(concurrentReads)
-	for _, name := range slices.Sorted(maps.Keys(topics)) {
-		id, hasSuffix := plan.AppOfPlan(name)
-		isPlan := hasSuffix && len(topics[name].Partitions) == 1
-		if _, isRebuild := plan.RebuildOwner(id); !isPlan || isRebuild || id == own {
-			continue
+	for _, id := range plan.Apps(topics) {
+		if _, isRebuild := plan.RebuildOwner(id); !isRebuild && id != own {
+			other := &app{}
+			others = append(others, other)
+			reading.Go(func() error { return other.read(ctx, c, id) })
 		}
-		other := &app{id: id}
-		others = append(others, other)
-		reading.Go(func() error {
-			switch err := other.read(ctx, c); {
-			case errors.Is(err, client.ErrNotAuthorized), errors.Is(err, deploy.ErrManifest):
-				other.unreadable = err
-			case err != nil:
-				return fmt.Errorf("app %q: %w", id, err)
-			}
-			return nil
-		})
 	}
 	return others, reading.Wait()
 }
 
-func (a *app) read(ctx context.Context, c *client.Client) error {
-	record, err := plantopic.NewLog(c, a.id).Read(ctx)
-	if err != nil || record.Operation.Kind == transition.Move {
+func (a *app) read(ctx context.Context, c *client.Client, id string) (err error) {
+	a.Other, err = plantopic.ReadOther(ctx, c, id)
+	if a.Record.Operation.Kind == transition.Move { // the app now runs on another cluster
+		a.Other = plantopic.Other{ID: id}
+	}
+	isReset := a.Exists() && a.Manifest == nil && a.Unreadable == nil
+	if err != nil || !isReset {
 		return err
 	}
-	a.manifest, err = plantopic.ManifestOf(record)
-	if err != nil || a.manifest != nil || record.Generation == 0 {
-		return err
+	a.rereads, err = rereadTopics(ctx, c, id)
+	if errors.Is(err, client.ErrNotAuthorized) {
+		a.Unreadable = err
+		return nil
 	}
-	a.rereads, err = rereadTopics(ctx, c, a.id)
 	return err
 }
 
