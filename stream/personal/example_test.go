@@ -37,7 +37,7 @@ func Example() {
 	config, stop := startBroker(ctx)
 	defer stop()
 
-	vault, err := personal.OpenVault(ctx, config, "bank-keys")
+	vault, err := personal.OpenVault(ctx, config, "customer-keys")
 	if err != nil {
 		log.Fatal(err)
 	}

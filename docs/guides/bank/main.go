@@ -32,7 +32,7 @@ func api(events *topology.Stream[string, eventsource.Event]) program.Part {
 }
 
 func serve(ctx context.Context, p *program.Running, turnover *stream.View[string, Turnover]) error {
-	vault, err := personal.OpenVault(ctx, p.Config, "bank-keys")
+	vault, err := personal.OpenVault(ctx, p.Config, "customer-keys")
 	if err != nil {
 		return err
 	}

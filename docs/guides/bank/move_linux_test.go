@@ -66,7 +66,7 @@ func move(t *testing.T, cluster string) {
 			t.Fatal(err)
 		}
 	}
-	for _, text := range []string{"the keys of vault bank-keys", "restored bank"} {
+	for _, text := range []string{"the keys of vault customer-keys", "restored bank"} {
 		if !strings.Contains(log.String(), text) {
 			t.Errorf("the output lacks %q:\n%s", text, &log)
 		}
