@@ -48,8 +48,7 @@ func (a *App) finishOperation(ctx context.Context, c *client.Client) error {
 }
 
 func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offline.Basis) error {
-	named := slices.Concat(a.cfg.AllowTopics, scope.TopicsOf(deploy.NewManifest(a.plan, app.ID, nil)))
-	ctx, err := scope.Enter(ctx, app.Client, app.ID, named...)
+	ctx, err := scope.Enter(ctx, app.Client, app.ID, scope.Named{Topics: a.cfg.AllowTopics, Program: deploy.NewManifest(a.plan, app.ID, nil)})
 	if err != nil {
 		return err
 	}

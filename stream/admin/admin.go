@@ -23,7 +23,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -56,12 +55,12 @@ func codec(cfg stream.Config) record.Codec {
 }
 
 // enterScope returns a context in which the app's stored data can't steer c to other teams' topics. p is the caller's plan, or nil.
-func enterScope(ctx context.Context, c *client.Client, cfg stream.Config, p *topology.Plan) (context.Context, error) {
-	named := cfg.AllowTopics
+func enterScope(ctx context.Context, c *client.Client, cfg stream.Config, p *topology.Plan, purpose scope.Purpose) (context.Context, error) {
+	named := scope.Named{Topics: cfg.AllowTopics, Purpose: purpose}
 	if p != nil {
-		named = slices.Concat(named, scope.TopicsOf(deploy.NewManifest(plan.Open(p).For(cfg.AppID), cfg.AppID, nil)))
+		named.Program = deploy.NewManifest(plan.Open(p).For(cfg.AppID), cfg.AppID, nil)
 	}
-	return scope.Enter(ctx, c, cfg.AppID, named...)
+	return scope.Enter(ctx, c, cfg.AppID, named)
 }
 
 // connectToApp returns a client for an operation that needs Config.AppID.

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/topology"
@@ -42,7 +43,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 	defer c.Close()
 	var compared *deploy.Comparison
 	if err = c.Ping(ctx); err == nil {
-		ctx, err = enterScope(ctx, c, cfg, p)
+		ctx, err = enterScope(ctx, c, cfg, p, scope.ReadOutputs)
 	}
 	if err == nil {
 		log := cfg.Logger.With().Str("app", cfg.AppID).Logger()

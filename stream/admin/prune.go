@@ -50,7 +50,7 @@ func Prune(ctx context.Context, cfg stream.Config, options PruneOptions) (*Prune
 		return nil, err
 	}
 	defer c.Close()
-	ctx, err = enterScope(ctx, c, cfg, nil)
+	ctx, err = enterScope(ctx, c, cfg, nil, nil)
 	if err != nil {
 		return nil, err
 	}

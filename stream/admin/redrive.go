@@ -53,7 +53,7 @@ func Redrive(ctx context.Context, cfg stream.Config, topic string, options Redri
 	if err := member.CheckAppID(cfg.AppID); err != nil {
 		return nil, err
 	}
-	ctx, err = scope.Enter(ctx, c, cfg.AppID, append([]string{topic}, cfg.AllowTopics...)...)
+	ctx, err = scope.Enter(ctx, c, cfg.AppID, scope.Named{Topics: append([]string{topic}, cfg.AllowTopics...)})
 	if err != nil {
 		return nil, err
 	}

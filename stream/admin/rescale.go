@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/topology"
 )
@@ -64,7 +65,7 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 		return nil, err
 	}
 	defer c.Close()
-	ctx, err = enterScope(ctx, c, cfg, p)
+	ctx, err = enterScope(ctx, c, cfg, p, scope.GrowInputs)
 	if err != nil {
 		return nil, err
 	}

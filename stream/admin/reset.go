@@ -66,7 +66,7 @@ func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*Reset
 		return nil, err
 	}
 	defer c.Close()
-	ctx, err = enterScope(ctx, c, cfg, options.Plan)
+	ctx, err = enterScope(ctx, c, cfg, options.Plan, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/savepoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -50,6 +51,9 @@ type SaveReport = report.Save
 // Erasing a person doesn't remove their key from existing savepoints, so the report warns you if vault keys were
 // saved.
 //
+// Save returns an error if an app's events, vault or other permanent topic is lost, unless cfg.AcceptLostRecords is set. If that
+// or any other problem concerns only a further app, Save writes the savepoint without that app, and the error says so.
+//
 // cfg needs AppID and the connection settings. If Save fails or is interrupted, call it again. It never overwrites a
 // complete savepoint. It returns [stream.ErrNoApp] if the cluster holds no data for the app. See
 // docs/guides/savepoints.md.
@@ -59,7 +63,7 @@ func Save(ctx context.Context, cfg stream.Config, dir string, options SaveOption
 			return nil, err
 		}
 	}
-	saving, err := savepointConfig(cfg, dir, options.DryRun)
+	saving, err := savepointConfig(ctx, cfg, dir, options.DryRun)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +108,7 @@ type RestoreReport = report.Restore
 // The app won't start until then. If the savepoint is gone, restore another one or call [Reset].
 // You don't need to delete state directories.
 func Restore(ctx context.Context, cfg stream.Config, dir string, options RestoreOptions) (*RestoreReport, error) {
-	restoring, err := savepointConfig(cfg, dir, options.DryRun)
+	restoring, err := savepointConfig(ctx, cfg, dir, options.DryRun)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +120,7 @@ func Restore(ctx context.Context, cfg stream.Config, dir string, options Restore
 	return &restored, nil
 }
 
-func savepointConfig(cfg stream.Config, dir string, dryRun bool) (savepoint.Config, error) {
+func savepointConfig(ctx context.Context, cfg stream.Config, dir string, dryRun bool) (savepoint.Config, error) {
 	if dir == "" {
 		return savepoint.Config{}, errors.New("stream: no savepoint directory was given")
 	}
@@ -124,6 +128,6 @@ func savepointConfig(cfg stream.Config, dir string, dryRun bool) (savepoint.Conf
 	return savepoint.Config{
 		App: cfg.AppID, Dir: dir, Client: c, Log: cfg.Logger, DryRun: dryRun, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg),
 		ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
-		Connect: func() (*client.Client, error) { return connect(cfg) }, AllowTopics: cfg.AllowTopics,
+		Connect: func() (*client.Client, error) { return connect(cfg) }, Named: scope.Named{Topics: cfg.AllowTopics, Program: scope.ProgramOf(ctx)},
 	}, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 )
 
 func appSave(c *command.Connection) *cobra.Command {
@@ -30,10 +31,16 @@ The app may be running. It pauses briefly while its last changes are copied.
 
 If you are moving the app to another cluster, stop it, and add --retire to prevent it from starting here again.
 
+If one of the other apps of --with-app or --whole-cluster can't be saved, the savepoint is written without it, and the command fails.
+
 If a save is interrupted, run the command again.`,
 		Example: "  leat app save orders before-deploy\n  leat app save orders moving --retire --whole-topics",
 		Args:    cobra.ExactArgs(2),
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
+			ctx, _, err := withExportedPlan(ctx, s, args[0])
+			if err != nil {
+				return err
+			}
 			cfg := appConfig(s, args[0])
 			cfg.AcceptLostRecords = acceptLost
 			report, err := admin.Save(ctx, cfg, args[1], options)
@@ -62,9 +69,25 @@ If a save is interrupted, run the command again.`,
 	f.StringSliceVar(&options.Apps, "with-app", nil, "also save this `APP`, such as a downstream app")
 	f.StringSliceVar(&options.Topics, "topic", nil, "also save all records of this `TOPIC`")
 	addAllowTopic(cmd)
+	cmd.Flags().String("file", "", exportedPlanUsage)
 	f.BoolVar(&acceptLost, "accept-lost-records", false, "save the app even if the cluster has lost records that the app needs")
 	f.BoolVar(&options.DryRun, "dry-run", false, "only show which topics would be saved")
 	return cmd
+}
+
+const exportedPlanUsage = "let the command use the topics of the exported plan in `FILE`"
+
+// withExportedPlan names the topics of the plan in --file, if there is one, and returns its app. If app isn't "", the plan must be that app's.
+func withExportedPlan(ctx context.Context, s *command.Session, app string) (context.Context, string, error) {
+	file, err := s.Cmd.Flags().GetString("file")
+	if file == "" {
+		return ctx, app, err
+	}
+	program, err := readPlan(file, app)
+	if err != nil {
+		return ctx, "", err
+	}
+	return scope.WithProgram(ctx, program), program.App, nil
 }
 
 func printSavedTopics(w io.Writer, topics []admin.SavedTopic) {
@@ -91,16 +114,20 @@ On any other cluster, the command creates the app's topics and writes the saved 
 has already been mirrored to that cluster, the command locates the app's position in the copy. It refuses to
 continue if the mirrored records don't match the savepoint.
 
-Anybody may have edited a savepoint. So on a cluster with ACLs, an administrator must name its apps with --app, and
-with --allow-topic the topics that their own users may not create or write. A refusal lists the missing names.
+Anybody may have edited a savepoint. So on a cluster with ACLs, an administrator must name its apps with --app. For a move,
+pass the program's exported plan with --file instead, which names the app and its topics. A refusal lists any missing names.
 
 If a restore is interrupted, run the command again. The app won't start until the restore is complete.`,
-		Example: "  leat app restore before-deploy --app orders --dry-run\n  leat app restore moving --bootstrap kafka:9092",
+		Example: "  leat app restore before-deploy --app orders --dry-run\n  leat app restore moving --file plan.json --bootstrap kafka:9092",
 		Args:    cobra.ExactArgs(1),
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) (err error) {
 			cfg := appConfig(s, "")
 			if len(apps) > 0 {
 				cfg.AppID = apps[0]
+			}
+			ctx, cfg.AppID, err = withExportedPlan(ctx, s, cfg.AppID)
+			if err != nil {
+				return err
 			}
 			asked := 0
 			cfg.AcceptLostRecords = acceptLost
@@ -130,6 +157,7 @@ If a restore is interrupted, run the command again. The app won't start until th
 	}
 	cmd.Flags().StringSliceVar(&apps, "app", nil, "`ID` of the app; for a savepoint with several apps, list them all, beginning with the first")
 	addAllowTopic(cmd)
+	cmd.Flags().String("file", "", exportedPlanUsage)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the savepoint, and show what would change")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
 	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil,

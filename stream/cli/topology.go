@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -93,7 +92,7 @@ func showPlan(ctx context.Context, s *command.Session, app string, program *depl
 		}
 		return s.Print(running, func(w io.Writer) { fmt.Fprint(w, running) })
 	}
-	ctx, err = scope.Enter(ctx, s.Client, app, slices.Concat(appConfig(s, app).AllowTopics, scope.TopicsOf(program))...)
+	ctx, err = scope.Enter(ctx, s.Client, app, scope.Named{Topics: appConfig(s, app).AllowTopics, Program: program, Purpose: scope.ReadOutputs})
 	if err != nil {
 		return err
 	}

@@ -86,7 +86,8 @@ func (j *job) replay(ctx context.Context, o replayOptions) error {
 		return err
 	}
 	defer c.Close()
-	ctx, err = scope.Enter(ctx, c, j.config.AppID, j.configWithTopology().AllowTopics...) // an entity's catalog says where its states are
+	named := scope.Named{Topics: j.config.AllowTopics, Program: j.manifest(), Purpose: scope.ReadOutputs}
+	ctx, err = scope.Enter(ctx, c, j.config.AppID, named) // an entity's catalog says where its states are
 	if err != nil {
 		return fmt.Errorf("replay: %w", err)
 	}

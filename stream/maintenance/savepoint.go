@@ -7,23 +7,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 )
 
-// configWithTopology returns the app's configuration, and allows the topology's topics. The operator has chosen this program.
-func (j *job) configWithTopology() stream.Config {
-	cfg := *j.config
-	cfg.AllowTopics = slices.Concat(cfg.AllowTopics, scope.TopicsOf(deploy.NewManifest(j.plan, cfg.AppID, nil)))
-	return cfg
-}
+// manifest describes the program. The operator has chosen it, and so has named its topics.
+func (j *job) manifest() *deploy.Manifest { return deploy.NewManifest(j.plan, j.config.AppID, nil) }
 
 // save writes a savepoint to dir.
 func (j *job) save(ctx context.Context, dir string, retire bool) error {
 	// A savepoint is the only way to move an embedded broker's topics to another cluster, so include them all.
-	report, err := admin.Save(ctx, j.configWithTopology(), dir, admin.SaveOptions{Retire: retire, WholeCluster: j.ownsCluster})
+	report, err := admin.Save(scope.WithProgram(ctx, j.manifest()), *j.config, dir, admin.SaveOptions{Retire: retire, WholeCluster: j.ownsCluster})
 	if err != nil {
 		return err
 	}
@@ -34,14 +29,15 @@ func (j *job) save(ctx context.Context, dir string, retire bool) error {
 
 // restore logs the consequences of restoring a savepoint, asks for confirmation on a terminal, and then restores it.
 func (j *job) restore(ctx context.Context, dir string) error {
-	planned, err := admin.Restore(ctx, j.configWithTopology(), dir, admin.RestoreOptions{DryRun: true})
+	ctx = scope.WithProgram(ctx, j.manifest())
+	planned, err := admin.Restore(ctx, *j.config, dir, admin.RestoreOptions{DryRun: true})
 	if err != nil {
 		return err
 	}
 	if !j.confirm(ctx, planned.Warnings, "Restore the app?") {
 		return errors.New("nothing was changed: use --yes to restore without this question")
 	}
-	report, err := admin.Restore(ctx, j.configWithTopology(), dir, admin.RestoreOptions{})
+	report, err := admin.Restore(ctx, *j.config, dir, admin.RestoreOptions{})
 	if err != nil {
 		return err
 	}

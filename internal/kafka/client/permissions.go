@@ -29,9 +29,12 @@ func (c *Client) TopicAccess(ctx context.Context, names, outputs []string) (desc
 	return describe, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return readable[name] }), err
 }
 
-// Undeletable returns the named topics that the client isn't allowed to delete (KIP-430), in sorted order. It omits
-// topics whose permissions the cluster doesn't report.
-func (c *Client) Undeletable(ctx context.Context, names []string) (denied []string, err error) {
+// Denied returns the named topics on which the client isn't allowed an operation (KIP-430), in sorted order. The topics
+// needn't exist. It omits those whose permissions the cluster doesn't report.
+func (c *Client) Denied(ctx context.Context, operation kmsg.ACLOperation, names ...string) (denied []string, err error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
 	var topics []kmsg.MetadataResponseTopic
 	err = c.patience().retry(ctx, func() error {
 		topics, err = c.topicPermissions(ctx, names)
@@ -39,7 +42,8 @@ func (c *Client) Undeletable(ctx context.Context, names []string) (denied []stri
 	})
 	for _, t := range topics {
 		// A cluster that does not report the operations sends a negative number. Otherwise it reports at least Describe.
-		if t.ErrorCode == 0 && t.AuthorizedOperations > 0 && t.AuthorizedOperations&(1<<kmsg.ACLOperationDelete) == 0 {
+		lacksOperation := t.AuthorizedOperations > 0 && t.AuthorizedOperations&(1<<operation) == 0
+		if lacksOperation || t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 			denied = append(denied, textOf(t.Topic))
 		}
 	}
@@ -95,13 +99,18 @@ func (c *Client) topicPermissions(ctx context.Context, names []string) ([]kmsg.M
 	return resp.Topics, nil
 }
 
-// ClusterHidden reports whether the client lacks permission to describe the cluster (KIP-430). Unlike a denied
+// ClusterDenies reports whether the client isn't allowed an operation on the cluster (KIP-430). Unlike a denied
 // request, this check leaves no entry in the audit log. It returns false if the cluster doesn't answer.
-func (c *Client) ClusterHidden(ctx context.Context) bool {
+func (c *Client) ClusterDenies(ctx context.Context, operation kmsg.ACLOperation) bool {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
 	resp, err := req.RequestWith(ctx, c.kgo)
 	// A cluster that does not report the operations sends a negative number.
 	return err == nil && resp.ErrorCode == 0 && resp.ClusterAuthorizedOperations >= 0 &&
-		resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationDescribe) == 0
+		resp.ClusterAuthorizedOperations&(1<<operation) == 0
+}
+
+// ClusterHidden reports whether the client lacks permission to describe the cluster. See [Client.ClusterDenies].
+func (c *Client) ClusterHidden(ctx context.Context) bool {
+	return c.ClusterDenies(ctx, kmsg.ACLOperationDescribe)
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -23,6 +24,9 @@ func OnTopics(operation kmsg.ACLOperation, names ...string) (accesses []Access) 
 
 // Scope limits a caller to less than its credentials allow. It returns an error unless all accesses are within the limit.
 type Scope func(accesses ...Access) error
+
+// ErrOutOfScope is like [ErrNotAuthorized], but the permission is missing for the app on whose behalf the caller acts.
+var ErrOutOfScope = fmt.Errorf("%w on the app's behalf", ErrNotAuthorized)
 
 type scopeKey struct{}
 

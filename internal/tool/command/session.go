@@ -140,6 +140,9 @@ func (e plainError) Unwrap() error { return e.error }
 
 // explain appends a hint to common errors, naming a command that will help.
 func explain(err error) error {
+	if errors.Is(err, client.ErrOutOfScope) { // it has its own advice
+		return err
+	}
 	for _, known := range []struct {
 		err  error
 		hint string

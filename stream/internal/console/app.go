@@ -145,17 +145,16 @@ var errNoProcess = statusError{http.StatusServiceUnavailable, "none of the app's
 // withScope returns a context for the topics that an app has named in its plan or through its query ports. The visitor may
 // have more permissions than the app, which could name any topic.
 func (s *session) withScope(ctx context.Context, app string) (context.Context, error) {
-	limits, err := scope.Load(ctx, s.client, []string{app}, nil)
+	limits, err := scope.Load(ctx, s.client, app, scope.Named{})
 	return client.WithScope(ctx, func(accesses ...client.Access) error {
 		for _, a := range accesses {
 			changesTopic := a.Resource == kmsg.ACLResourceTypeTopic && a.Operation != kmsg.ACLOperationRead
 			if changesTopic && s.console.excludes(a.Name) {
 				return statusError{http.StatusForbidden, "this would write to a topic that is excluded from the console: use the `leat` command"}
 			}
-			if limits.Check(a) != nil && !limits.IsOutsideACLs(app, a.Name) {
-				return statusError{http.StatusForbidden, fmt.Sprintf("app %s names %q, but no ACL shows that its users may use it in this way: "+
-					"grant them the permissions of `leat topology acls --file`, or use the `leat` command", app, a.Name)}
-			}
+		}
+		if err := limits.Check(accesses...); err != nil {
+			return statusError{http.StatusForbidden, err.Error() + ", or grant its users the permissions of `leat topology acls --file`"}
 		}
 		return nil
 	}), err

@@ -37,7 +37,7 @@ func TestAnAppCannotClaimForeignTopics(t *testing.T) {
 	f.pretend("team", "p", fakePort(t, `{"topics": ["accounts-dead"], "dead_letter_topics": ["accounts-dead"],
 		"stores": [{"name": "accounts-history", "kind": "events"}], "parked": {"first": [{"key": "k", "message": {"id": "1"}}]}}`))
 
-	const refusal = "no ACL shows that its users may use it"
+	const refusal = "no ACL shows that User:eve may"
 	if page := f.until("/api/apps/team/entities/accounts", refusal); strings.Contains(page, "Atlantis") {
 		t.Errorf("the page shows the other team's events: %s", page)
 	}

@@ -16,7 +16,8 @@ import (
 // vault's topic in its state directory and in its plan topic. Either mark may be absent: a new pod has an empty
 // directory, and a reset clears the plan topic's notes.
 
-func markKey(app, vault string) string { return app + "/vault/" + vault }
+// MarkKey returns the key of a vault's mark in an app's plan topic.
+func MarkKey(app, vault string) string { return app + "/vault/" + vault }
 
 func markFile(dir, vault string) string { return filepath.Join(dir, vault+".vault") }
 
@@ -31,7 +32,7 @@ func (p Program) MarkedID(ctx context.Context, vault string) (string, error) {
 			return string(id), nil
 		}
 	}
-	mark, err := plantopic.LastNote(ctx, p.Client, p.App, markKey(p.App, vault))
+	mark, err := plantopic.LastNote(ctx, p.Client, p.App, MarkKey(p.App, vault))
 	if errors.Is(err, client.ErrNotAuthorized) { // a vault needs no access to the app's topics
 		return "", nil
 	}
@@ -49,7 +50,7 @@ func (g *Guard) markVaults(ctx context.Context, marked map[*Vault]bool) {
 		if marked[v] || v.App != g.cfg.App {
 			continue
 		}
-		err := plantopic.Write(ctx, g.cfg.Client, v.App, markKey(v.App, v.Topic), []byte(v.ID), time.Now())
+		err := plantopic.Write(ctx, g.cfg.Client, v.App, MarkKey(v.App, v.Topic), []byte(v.ID), time.Now())
 		if g.cfg.StateDir != "" {
 			err = errors.Join(err, os.WriteFile(markFile(g.cfg.StateDir, v.Topic), []byte(v.ID), 0o600))
 		}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/pause"
@@ -48,7 +50,7 @@ func CheckDeletable(ctx context.Context, c *client.Client, names []string) error
 	if len(names) == 0 {
 		return nil
 	}
-	denied, err := c.Undeletable(ctx, names)
+	denied, err := c.Denied(ctx, kmsg.ACLOperationDelete, names...)
 	if err != nil {
 		return err
 	}

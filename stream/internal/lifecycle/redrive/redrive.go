@@ -98,7 +98,7 @@ func WriterOf(ctx context.Context, c *client.Client, topic string) (string, erro
 	case len(named) > 1:
 		return "", fmt.Errorf("it has dead letters of several apps: name one of %s with --app", strings.Join(confirmed, ", "))
 	}
-	limits, err := scope.Load(ctx, c, confirmed, nil)
+	limits, err := scope.Load(ctx, c, confirmed[0], scope.Named{})
 	if err == nil && !limits.HasOnlyOwnWriters(topic) {
 		err = fmt.Errorf("its dead letters may be forged, because no ACL shows that only the users of app %s may write to it: "+
 			"if you trust all of its writers with the app's data, add --app %[1]s", confirmed[0])

@@ -147,7 +147,11 @@ func (r *rescale) resume(ctx context.Context, basis *offline.Basis) error {
 	if !r.fitsPlan() {
 		return errors.New("the stored progress of the rescale doesn't fit the app's plan: find out who has edited it, and restore or reset the app")
 	}
-	if err := client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationAlter, r.topics()...)...); err != nil || r.DryRun {
+	small, err := r.smallTopics(ctx)
+	if err != nil {
+		return err
+	}
+	if err := client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationAlter, small...)...); err != nil || r.DryRun {
 		return err
 	}
 	op, err := basis.TakeOver(ctx)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
@@ -17,7 +18,8 @@ import (
 // manifest contains topic IDs and offsets, so it can only take that place once the records are written.
 //
 // A savepoint can have several apps. The first app's operation decides for all of them: it is committed first, records
-// the progress, and ends last. The other apps' operations only keep them from starting.
+// the progress, and ends last. The other apps' operations keep them from starting. Each app's final manifest is stored
+// with its own operation, where the other apps' users can't edit it.
 
 // progress is a restore's [plantopic.Work.Detail].
 type progress struct {
@@ -25,7 +27,7 @@ type progress struct {
 	Created []string `json:"created,omitempty"`
 	// Rewound holds each app's checkpoint.Task.Rewound, which is derived from offsets that the restore replaces.
 	Rewound map[string]int64 `json:"rewound"`
-	// Manifests holds each app's final manifest. Once it is set, some apps may be running, so nothing is copied again.
+	// Manifests holds the app's final manifest. Once the first app has it, some apps may be running, so nothing is copied again.
 	Manifests map[string][]byte `json:"manifests,omitempty"`
 }
 
@@ -34,16 +36,16 @@ type progress struct {
 func Restore(ctx context.Context, cfg Config, otherApps []string) (report.Restore, error) {
 	r := &restore{
 		Config: cfg, present: map[string]*present{}, places: map[client.Partition]*places{}, ids: map[string][16]byte{},
-		progress: progress{Rewound: map[string]int64{}},
+		scopes: scopes{},
 	}
 	err := r.open(ctx)
 	if err == nil {
-		ctx, err = r.enterScope(ctx, append([]string{cfg.App}, otherApps...))
+		err = r.loadScopes(ctx, append([]string{cfg.App}, otherApps...))
 	}
 	if err != nil {
 		return r.report, fmt.Errorf("nothing was changed: %w", err)
 	}
-	err = r.run(ctx)
+	err = r.run(client.WithScope(ctx, r.scopes.checkAny))
 	return r.report, err
 }
 
@@ -67,12 +69,14 @@ func (r *restore) run(ctx context.Context) error {
 		return r.takeOverAndRelease(ctx, first)
 	}
 	err = r.prepare(ctx)
-	err = cmp.Or(r.checkScope(ctx), err) // one refusal that lists all topics, instead of one for each
+	if len(r.present) == len(r.apps) {
+		err = cmp.Or(r.checkScopes(), err) // one refusal that lists all topics, instead of one for each
+	}
 	if err == nil && !wasInterrupted {
 		err = r.checkDownstream(ctx)
 	}
-	if err == nil && !r.DryRun {
-		err = offline.CheckDeletable(ctx, r.Client, r.report.Deleted) // for all apps, before the first commit
+	if err == nil {
+		err = r.checkCaller(ctx) // for all apps, before the first commit
 	}
 	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
@@ -135,8 +139,12 @@ func (r *restore) finish(ctx context.Context, op *offline.Operation) error {
 	if err := r.copyAll(ctx, op, others); err != nil {
 		return err
 	}
-	if err := op.SaveProgress(ctx, r.progress); err != nil {
-		return err
+	for i, each := range slices.Backward(append([]*offline.Operation{op}, others...)) {
+		own := r.progress
+		own.Manifests = map[string][]byte{r.apps[i].ID: r.progress.Manifests[r.apps[i].ID]}
+		if err := each.SaveProgress(ctx, own); err != nil {
+			return err
+		}
 	}
 	return r.releaseApps(ctx, op)
 }
@@ -154,11 +162,19 @@ func (r *restore) releaseApps(ctx context.Context, op *offline.Operation) error 
 		if err := op.Step(ctx, "letting app "+a.ID+" start"); err != nil {
 			return err
 		}
+		var own progress
+		if err := basis.Unfinished.DecodeDetail(&own); err != nil {
+			return err
+		}
+		if own.Manifests == nil {
+			return fmt.Errorf("app %q has no record that its copy is complete: if Leat 0.2 began the restore, finish it with that version; "+
+				"otherwise reset app %s, and restore again", a.ID, r.apps[0].ID)
+		}
 		other, err := basis.TakeOver(ctx)
 		if err != nil {
 			return err
 		}
-		if err := other.SaveManifest(ctx, r.progress.Manifests[a.ID]); err != nil {
+		if err := other.SaveManifest(ctx, own.Manifests[a.ID]); err != nil {
 			return err
 		}
 		if err := other.End(ctx); err != nil {

@@ -40,7 +40,7 @@ type partCopy struct {
 //
 // A vault is compacted too, but only an erasure displaces a key. And events are never displaced.
 func (s *save) isVolatile(t *topic) bool {
-	return (t.Kind.isOwn() || t.isCompacted()) && t.Kind != vault && !s.events[t.Name]
+	return (t.Kind.isOwn() || t.isCompacted()) && t.Kind != vault && s.events[t.Name] == ""
 }
 
 func (t *topic) key(partition int) partKey { return partKey{topicKey{t.Name, t.id()}, partition} }
@@ -193,7 +193,7 @@ func (s *save) readStable(ctx context.Context, t *topic, i int, add func(*plan.R
 		erased := vaulttopic.Erasures{} // don't save erased people's keys that compaction hasn't removed yet
 		isSaved = func(r *plan.Record) bool { return !erased.Covers(string(r.Key)) }
 		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error { erased.Add(r); return nil })
-	case s.events[t.Name]:
+	case s.events[t.Name] != "":
 		var events catalog.Index // omit stray records, which would look genuine once restored in a transaction
 		isSaved = events.Counts
 		err = s.read(ctx, t, i, p.From, p.End, func(r *plan.Record) error { events.Add(r); return nil })

@@ -81,9 +81,9 @@ func (s *save) catchUp(ctx context.Context) (advanced []string, err error) {
 		isShorter := took < previous-previous/10
 		switch {
 		case !isShorter && took > slowestLastPass:
-			return nil, fmt.Errorf("copying the latest changes of app %q keeps taking about %v, which is too long for a pause: "+
+			return nil, appError{advanced[0], fmt.Errorf("copying the latest changes of app %q keeps taking about %v, which is too long for a pause: "+
 				"save from a faster machine, or stop the app; a long CommitInterval or a short delete.retention.ms can also be the cause",
-				advanced[0], took.Round(time.Second))
+				advanced[0], took.Round(time.Second))}
 		case !isShorter:
 			return advanced, nil
 		}
@@ -102,13 +102,13 @@ func (s *save) copyWhilePaused(ctx context.Context, advanced []string) (err erro
 		for _, id := range advanced {
 			if pauses[id] != nil {
 				if err := pauses[id].Err(); err != nil {
-					return fmt.Errorf("app %q: %w", id, err)
+					return appError{id, fmt.Errorf("app %q: %w", id, err)}
 				}
 				continue
 			}
 			p, end, err := s.pauseApp(ctx, id)
 			if err != nil {
-				return fmt.Errorf("app %q: %w", id, err)
+				return appError{id, fmt.Errorf("app %q: %w", id, err)}
 			}
 			defer end()
 			pauses[id] = p

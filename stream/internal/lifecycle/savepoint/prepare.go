@@ -53,8 +53,9 @@ func (r *restore) open(ctx context.Context) (err error) {
 
 // prepare compares the savepoint with the cluster. Each attempt does so again, to see how far the last one has come.
 func (r *restore) prepare(ctx context.Context) error {
+	r.progress.Rewound = map[string]int64{} // each app's own operation has its entry
 	for _, a := range r.apps {
-		if err := r.readPresent(ctx, a); err != nil {
+		if err := r.readPresent(r.scopes.enter(ctx, a.ID), a); err != nil {
 			return err
 		}
 	}
@@ -77,6 +78,7 @@ func (r *restore) prepare(ctx context.Context) error {
 		refusals = append(refusals, r.prepareTopic(ctx, t))
 	}
 	for _, a := range r.apps {
+		ctx := r.scopes.enter(ctx, a.ID)
 		refusals = append(refusals, r.planCorrections(ctx, a), r.checkOpenWindows(ctx, a))
 		r.findDeleted(a)
 	}
@@ -230,33 +232,38 @@ func (r *restore) readers(t *topic) (offsets []offset) {
 	return offsets
 }
 
-// isRead reports whether one of the restored apps reads a topic.
-func (r *restore) isRead(t *topic) bool {
-	return len(r.readers(t)) > 0 || slices.ContainsFunc(r.apps, func(a *app) bool { return slices.Contains(a.sources(), t.Name) })
+// reads reports whether the app reads a topic.
+func (a *app) reads(name string) bool {
+	return slices.Contains(a.sources(), name) || slices.ContainsFunc(a.Offsets, func(o offset) bool { return o.Topic == name })
 }
 
 func (r *restore) prepareTopic(ctx context.Context, t *topic) error {
 	now := r.found[t.Name]
 	isSame := now != nil && now.ID == t.id() && !r.report.Moved
+	// A savepoint of several apps also has the topics of those that aren't restored.
+	isRead := slices.ContainsFunc(r.apps, func(a *app) bool { return a.reads(t.Name) })
+	hasOurLetters := slices.ContainsFunc(r.apps, func(a *app) bool { return a.hasLetters(t.Name) })
+	isOurs := r.present[t.App] != nil
+	isUsed := isOurs || isRead
 	switch isDatabase := t.Kind == permanent || t.Kind == vault; {
 	case t.Kind.isOwn():
-		if r.present[t.App] != nil && !r.kept[t.Name] {
+		if isOurs && !r.kept[t.Name] {
 			r.replaced = append(r.replaced, t)
 			r.report.Written = append(r.report.Written, t.report())
 		}
 		return nil
 	case r.report.Moved:
 		return r.prepareCopy(ctx, t, now)
-	case isDatabase && !isSame:
+	case isDatabase && !isSame && isUsed:
 		return fmt.Errorf("topic %s was deleted since the save, and a restore never rewinds it: restore the savepoint on another cluster; "+
 			"to recover events or a vault on this one, see docs/operations/lost-topics.md", t.Name)
 	case r.kept[t.Name]:
 		return nil
-	case isSame && t.Kind == letters:
+	case isSame && hasOurLetters && !isRead:
 		r.rewound = append(r.rewound, t)
 		r.report.Written = append(r.report.Written, t.report())
 		return nil
-	case !r.isRead(t):
+	case !isRead:
 		return nil
 	case isSame:
 		return r.checkInput(ctx, t, now)

@@ -33,6 +33,7 @@ type restore struct {
 	// apps lists the apps to restore. present holds each app's current metadata on the cluster.
 	apps    []*app
 	present map[string]*present
+	scopes  scopes
 	kept    kept
 	// origin, work and progress are what the restore commits.
 	origin   *transition.Origin
@@ -86,8 +87,8 @@ func (r *restore) copyAll(ctx context.Context, op *offline.Operation, others []*
 			}
 		}
 	}
-	for _, each := range append([]*offline.Operation{op}, others...) {
-		if err := each.DeleteObsolete(ctx); err != nil {
+	for i, each := range append([]*offline.Operation{op}, others...) {
+		if err := each.DeleteObsolete(r.scopes.enter(ctx, r.apps[i].ID)); err != nil {
 			return err
 		}
 	}
@@ -101,7 +102,9 @@ func (r *restore) copyAll(ctx context.Context, op *offline.Operation, others []*
 	}
 	for _, t := range r.rewound {
 		for _, a := range r.apps {
-			steps = append(steps, step{"rewinding the dead letters in topic " + t.Name, func(ctx context.Context) error { return r.rewindLetters(ctx, a, t) }})
+			if a.hasLetters(t.Name) {
+				steps = append(steps, step{"rewinding the dead letters in topic " + t.Name, func(ctx context.Context) error { return r.rewindLetters(ctx, a, t) }})
+			}
 		}
 	}
 	steps = append(steps, step{"changing the settings of new topics", r.applySettings}, step{"committing the offsets", r.commitPositions})

@@ -33,10 +33,11 @@ type Config struct {
 	Client   *client.Client
 	Log      zerolog.Logger
 	DryRun   bool
+	// Named is what the operator has named. Its program only counts for its own app.
+	Named scope.Named
 	// These come from stream.Config.
 	AcceptLostRecords  bool
 	AcceptDuplicatesIn []string
-	AllowTopics        []string
 	Codec              record.Codec
 	ReplicationFactor  int16
 	Now                func() time.Time
@@ -67,8 +68,9 @@ type save struct {
 	// vaults and copies outlast the passes.
 	vaults map[topicKey]*vaultScan
 	copies map[partKey]*partCopy
-	// mayMissVaults is set if a vault that is out of scope could still be one of the apps'.
-	mayMissVaults bool
+	scopes scopes
+	// leftOut has the reason for each further app that an earlier attempt has failed to save.
+	leftOut map[string]error
 	// files counts the file names that have been used.
 	files atomic.Int64
 }
@@ -79,8 +81,8 @@ type findings struct {
 	// found holds all of the cluster's topics. skips lists the damaged batches that the apps may skip.
 	found  map[string]*client.Topic
 	skips  plantopic.Skips
-	whole  map[string]bool // topics that are saved in full
-	events map[string]bool // entities' event topics
+	whole  map[string]bool   // topics that are saved in full
+	events map[string]string // entities' event topics, and their apps
 	// fed maps each topic that a source writes to its app.
 	fed map[string]string
 	// loss is set if records that an app needs seem to be lost. That is only certain if the app hasn't advanced since.
@@ -94,21 +96,37 @@ type topicKey struct {
 	id   [16]byte
 }
 
-// Save writes a savepoint.
-func Save(ctx context.Context, cfg Config, contents Scope) (saved report.Save, err error) {
-	s := &save{Config: cfg, Scope: contents, vaults: map[topicKey]*vaultScan{}, copies: map[partKey]*partCopy{}}
-	if !s.WholeCluster { // otherwise the operator has named everything
-		apps := append([]string{cfg.App}, contents.Apps...)
-		allowed, err := scope.Load(ctx, cfg.Client, apps, slices.Concat(cfg.AllowTopics, contents.Topics))
-		if err != nil {
-			return saved, err
+// appError is a failure that concerns only one of the apps.
+type appError struct {
+	app string
+	error
+}
+
+func (e appError) Unwrap() error { return e.error }
+
+// Save writes a savepoint. If a further app can't be saved, Save starts over without it, so that one tenant can't cost the others
+// their savepoint. It then returns an error, although the savepoint is usable.
+func Save(ctx context.Context, cfg Config, contents Scope) (report.Save, error) {
+	cfg.Named.Topics = slices.Concat(cfg.Named.Topics, contents.Topics)
+	if contents.WholeTopics {
+		cfg.Named.Purpose = scope.ReadOutputs
+	}
+	leftOut := map[string]error{}
+	for {
+		s := &save{Config: cfg, Scope: contents, vaults: map[topicKey]*vaultScan{}, copies: map[partKey]*partCopy{}, scopes: scopes{}, leftOut: leftOut}
+		err := s.run(ctx)
+		if failed, ok := errors.AsType[appError](err); ok && failed.app != cfg.App && ctx.Err() == nil {
+			leftOut[failed.app] = failed
+		} else if err != nil {
+			return report.Save{}, err
+		} else {
+			return s.result()
 		}
-		ctx = client.WithScope(ctx, allowed.Check)
-		s.mayMissVaults = slices.ContainsFunc(apps, func(app string) bool { return !allowed.KnowsUsers(app) })
 	}
-	if err := s.run(ctx); err != nil {
-		return saved, err
-	}
+}
+
+// result describes a savepoint that has been written.
+func (s *save) result() (saved report.Save, err error) {
 	for _, a := range s.index.Apps {
 		saved.Apps = append(saved.Apps, a.ID)
 	}
@@ -116,7 +134,10 @@ func Save(ctx context.Context, cfg Config, contents Scope) (saved report.Save, e
 		saved.Topics = append(saved.Topics, t.report())
 	}
 	saved.Warnings = s.warnings
-	return saved, nil
+	for _, id := range slices.Sorted(maps.Keys(s.leftOut)) {
+		err = errors.Join(err, fmt.Errorf("app %s is left out of the savepoint, which is complete for %s: %w", id, strings.Join(saved.Apps, ", "), s.leftOut[id]))
+	}
+	return saved, err
 }
 
 func (s *save) warn(format string, arguments ...any) {
@@ -124,7 +145,13 @@ func (s *save) warn(format string, arguments ...any) {
 }
 
 func (s *save) run(ctx context.Context) error {
+	if !s.WholeCluster { // otherwise the operator has asked for all topics
+		ctx = client.WithScope(ctx, s.scopes.checkAny)
+	}
 	if err := s.survey(ctx); err != nil {
+		return err
+	}
+	if err := s.checkEvents(ctx); err != nil {
 		return err
 	}
 	if s.loss != nil { // an app also deletes records as it advances

@@ -10,12 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -29,7 +26,7 @@ import (
 // survey replaces the findings. It fills in the index, except for the fields that are computed while the records are
 // copied. An app may be paused meanwhile, so a repeated survey must not take longer for larger state.
 func (s *save) survey(ctx context.Context) (err error) {
-	s.findings = findings{whole: map[string]bool{}, events: map[string]bool{}, fed: map[string]string{}}
+	s.findings = findings{whole: map[string]bool{}, events: map[string]string{}, fed: map[string]string{}}
 	s.index = index{Format: format, ID: rand.Text(), Time: s.Now().UTC(), Retired: s.Retire}
 	s.Cluster, err = s.Client.ClusterID(ctx)
 	if err != nil {
@@ -45,7 +42,7 @@ func (s *save) survey(ctx context.Context) (err error) {
 	}
 	for _, id := range ids {
 		if err := s.addApp(ctx, id); err != nil {
-			return err
+			return appError{id, err}
 		}
 	}
 	for _, name := range s.Scope.Topics {
@@ -60,30 +57,14 @@ func (s *save) survey(ctx context.Context) (err error) {
 			s.add(name, other, "", true)
 		}
 	}
-	if err := s.findVaults(ctx, ids); err != nil {
+	if err := s.identifyVaults(ctx); err != nil {
 		return err
 	}
 	slices.SortFunc(s.index.Topics, func(a, b *topic) int { return strings.Compare(a.Name, b.Name) })
-	if err := s.checkScope(ctx); err != nil {
-		return err
-	}
 	if err := s.noteSettings(ctx); err != nil {
 		return err
 	}
 	return s.noteRanges(ctx)
-}
-
-// checkScope returns an error unless the save may read all of its topics. Of an output, it normally saves only the settings.
-func (s *save) checkScope(ctx context.Context) error {
-	var accesses []client.Access
-	for _, t := range s.index.Topics {
-		operation := kmsg.ACLOperationRead
-		if t.Kind == other && !s.whole[t.Name] {
-			operation = kmsg.ACLOperationDescribe
-		}
-		accesses = append(accesses, client.OnTopics(operation, t.Name)...)
-	}
-	return client.CheckScope(ctx, accesses...)
 }
 
 // findApps returns the ids of the apps to save.
@@ -105,7 +86,7 @@ func (s *save) findApps(ctx context.Context) ([]string, error) {
 		}
 		for _, id := range plan.Apps(slices.Collect(maps.Keys(s.found))) { // a stopped app's group expires
 			// Without a manifest, the name only looks like a plan topic's.
-			if m, err := plantopic.ReadManifest(ctx, s.Client, id); m != nil || errors.Is(err, deploy.ErrOldManifest) {
+			if m, err := plantopic.ReadManifest(ctx, s.Client, id); m != nil || errors.Is(err, deploy.ErrManifest) {
 				more = append(more, id)
 			}
 		}
@@ -203,8 +184,19 @@ func readNotes(ctx context.Context, c *client.Client, id string) (map[string]str
 	return notes, err
 }
 
-// addApp adds an app and its topics.
+// addApp adds an app and its topics, unless it is left out. It returns an error if the app claims a topic that is out of its scope.
 func (s *save) addApp(ctx context.Context, id string) error {
+	if s.leftOut[id] != nil {
+		return nil
+	}
+	limits, err := s.scopes.load(ctx, s.Config, id)
+	if err != nil {
+		return err
+	}
+	if s.WholeCluster && !limits.KnowsUsers() { // the operator has named all topics, and there is no tenant to compare with
+		limits.Name(slices.Collect(maps.Keys(s.found)))
+	}
+	ctx = client.WithScope(ctx, limits.Check)
 	a, basis, err := s.readApp(ctx, id)
 	if _, isRebuild := plan.RebuildOwner(id); isRebuild && errors.Is(err, deploy.ErrOldManifest) {
 		return nil // Leat 0.1 has abandoned the rebuild, and the app's next rebuild will remove it
@@ -225,75 +217,29 @@ func (s *save) addApp(ctx context.Context, id string) error {
 		return err
 	}
 	skips, err := plantopic.ReadSkips(ctx, s.Client, id)
-	s.index.Apps = append(s.index.Apps, a)
-	s.skips = append(s.skips, skips...)
-	for _, store := range slices.Concat(m.Stores, m.RetiredStores) {
-		if store.Changelog == "" {
-			s.warn("store %q has no changelog, so it is empty after a restore", store.Name)
-		} else if store.Permanent {
-			s.add(store.Changelog, permanent, id, true)
-			if store.Kind == state.Events.String() {
-				s.add(entityinfo.CatalogOf(store.Changelog), permanent, id, true)
-				s.events[store.Changelog] = true
-			}
-		} else {
-			s.add(store.Changelog, changelog, id, true)
-		}
-	}
-	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
-		if t.Role == "sink" {
-			s.add(t.Topic, sink, id, false)
-		} else {
-			s.add(t.Topic, queue, id, false)
-		}
-	}
-	sources := a.sources()
-	for _, o := range a.Offsets {
-		sources = append(sources, o.Topic)
-	}
-	for _, name := range slices.Compact(sources) {
-		s.add(name, input, id, s.WholeTopics)
-		s.add(plan.RedriveTopic(id, name), queue, id, false)
-		err = errors.Join(err, s.addPosition(ctx, id, name))
-	}
-	for _, t := range m.Topics {
-		if t.HoldsDeadLetters() {
-			s.add(t.Topic, letters, id, s.WholeTopics)
-		} else if t.Role == "sink" {
-			s.add(t.Topic, other, id, s.WholeTopics)
-		}
-	}
-	for key := range a.Notes {
-		if name, ok := strings.CutPrefix(key, plantopic.RedrivenKey(id, "")); ok {
-			s.add(name, letters, id, s.WholeTopics)
-		}
-	}
-	for _, name := range m.Globals {
-		s.add(name, other, id, true)
-	}
-	if a.Manifest == nil && !s.WholeCluster {
-		s.warn("app %q has not run since its reset, so the cluster does not know its outputs, dead letters and global tables: name the ones to include with --topic", id)
-	}
-	return err
-}
-
-// addPosition adds the position of the source that writes an input, if there is one. Like a permanent store, a position is
-// copied to another cluster, but never rewound. It is found by its name, because a reset forgets the app's sources.
-func (s *save) addPosition(ctx context.Context, app, input string) error {
-	name, isFeed := plan.FeedName(app, input)
-	if !isFeed {
-		return nil
-	}
-	s.add(plan.PositionTopic(app, name), permanent, app, true)
-	if s.found[plan.PositionTopic(app, name)] == nil {
-		return nil
-	}
-	s.fed[input] = app
-	s.fed[plan.PositionTopic(app, name)] = app
-	if running, err := s.isRunning(ctx, app); err != nil || running {
+	if err != nil {
 		return err
 	}
-	return offline.AbortFeed(ctx, s.Client, app, name)
+	c := &claims{save: s, app: a, limits: limits}
+	if err := c.collect(ctx); err != nil {
+		return err
+	}
+	s.index.Apps = append(s.index.Apps, a)
+	s.skips = append(s.skips, skips...)
+	return c.accept(ctx)
+}
+
+// hasLetters reports whether the app sends dead letters to a topic, or has redriven some from it.
+func (a *app) hasLetters(name string) bool {
+	_, hasRedriven := a.Notes[plantopic.RedrivenKey(a.ID, name)]
+	return hasRedriven || slices.ContainsFunc(a.plan().Topics, func(t deploy.ManifestTopic) bool { return t.Topic == name && t.HoldsDeadLetters() })
+}
+
+// noteLoss sets s.loss, unless the operator has accepted losses.
+func (s *save) noteLoss(app string, loss error) {
+	if !s.AcceptLostRecords && s.loss == nil {
+		s.loss = appError{app, fmt.Errorf("%w, or save the app without those records with --accept-lost-records", loss)}
+	}
 }
 
 func (s *save) isRunning(ctx context.Context, app string) (bool, error) {
@@ -325,29 +271,20 @@ func isHeartbeat(r *plan.Record) bool {
 	return strings.HasPrefix(string(r.Key), entityinfo.VaultHeartbeat)
 }
 
-// findVaults adds the vaults that the apps have opened. Plans don't list vaults, but a vault's heartbeats name the
-// apps that use it.
-func (s *save) findVaults(ctx context.Context, apps []string) error {
-	for _, name := range slices.Sorted(maps.Keys(s.found)) {
-		t := s.topic(name)
-		hasKnownRole := t != nil && t.Kind != other
-		if s.found[name].Internal || hasKnownRole {
-			continue
-		}
-		users, err := s.vaultUsers(ctx, s.found[name])
-		switch {
-		case errors.Is(err, client.ErrNotAuthorized): // an app's user may read the app's vaults
-			if s.mayMissVaults {
-				s.warn("topic %s is left out, although it looks like a vault: if the app uses it, add --allow-topic %[1]s", name)
-			}
-		case err != nil && !errors.Is(err, client.ErrAccess):
+// identifyVaults finds the vaults among the savepoint's topics. It goes by their contents, and never by what an app has called
+// them, because a copy of a vault must leave out the erased keys.
+func (s *save) identifyVaults(ctx context.Context) error {
+	for _, t := range s.index.Topics {
+		users, err := s.vaultUsers(ctx, s.found[t.Name])
+		isUnreadableOutput := errors.Is(err, client.ErrNotAuthorized) && t.Kind == other && !s.whole[t.Name]
+		if err != nil && !isUnreadableOutput {
 			return err
-		case len(users) > 0 && (t != nil || slices.ContainsFunc(users, func(user string) bool { return slices.Contains(apps, user) })):
-			s.add(name, vault, s.App, true)
+		}
+		if len(users) > 0 {
+			t.Kind = vault
+			s.whole[t.Name] = true
 			s.warn("the savepoint has the keys of vault %s, and erasure cannot reach them there: "+
-				"keep it no longer than your data retention rules allow, and if you restore it on another cluster, repeat the erasures made since the save", name)
-		case slices.Contains(users, ""):
-			s.warn("vault %s is left out, because it was opened without the id of this app: if the app needs it, add --topic %[1]s", name)
+				"keep it no longer than your data retention rules allow, and if you restore it on another cluster, repeat the erasures made since the save", t.Name)
 		}
 	}
 	return nil
@@ -364,7 +301,10 @@ type vaultScan struct {
 func (s *save) vaultUsers(ctx context.Context, t *client.Topic) ([]string, error) {
 	scan := s.vaults[topicKey{t.Name, t.ID}]
 	if scan == nil {
-		all, _ := s.Client.TopicConfigs(ctx, t.Name) // if we can't read the settings, the topic isn't a vault that we may open
+		all, err := s.Client.TopicConfigs(ctx, t.Name)
+		if isHiddenOrGone := errors.Is(err, client.ErrNotAuthorized) || errors.Is(err, client.ErrUnknownTopic); err != nil && !isHiddenOrGone {
+			return nil, err
+		}
 		scan = &vaultScan{hasSettings: vaulttopic.Resembles(all[t.Name])}
 		s.vaults[topicKey{t.Name, t.ID}] = scan
 	}
@@ -422,8 +362,8 @@ func (s *save) noteRanges(ctx context.Context) error {
 		}
 	}
 	for _, a := range s.index.Apps {
-		if err := s.noteUnread(ctx, a); err != nil {
-			return err
+		if err := s.noteUnread(s.scopes.enter(ctx, a.ID), a); err != nil {
+			return appError{a.ID, err}
 		}
 	}
 	for _, t := range s.index.Topics {
@@ -446,10 +386,7 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 	m := a.plan()
 	positions := map[client.Partition]int64{}
 	lost := func(p client.Partition) {
-		if !s.AcceptLostRecords && s.loss == nil {
-			s.loss = fmt.Errorf("partition %s has lost records that app %q needs: start the app over with `leat app reset %[2]s`, "+
-				"or save it without them with --accept-lost-records", p, a.ID)
-		}
+		s.noteLoss(a.ID, fmt.Errorf("partition %s has lost records that app %q needs: start the app over with `leat app reset %[2]s`", p, a.ID))
 	}
 	var fresh []client.Partition
 	for _, name := range a.sources() {
@@ -496,7 +433,7 @@ func (s *save) noteUnread(ctx context.Context, a *app) error {
 		}
 	}
 	for _, t := range s.index.Topics {
-		if t.Kind == letters || slices.ContainsFunc(m.Topics, func(mt deploy.ManifestTopic) bool { return mt.Topic == t.Name && mt.HoldsDeadLetters() }) {
+		if a.hasLetters(t.Name) {
 			offsets, err := plantopic.DecodeRedriven(a.Notes[plantopic.RedrivenKey(a.ID, t.Name)], t.Name, t.id(), len(t.Parts))
 			if err != nil {
 				return err

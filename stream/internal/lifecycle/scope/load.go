@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
@@ -15,29 +17,70 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
-// Enter returns a context in which all clients stay within an app's scope. The app's ID and the named topics must come from
-// the operator, and never from stored data.
-func Enter(ctx context.Context, c *client.Client, app string, named ...string) (context.Context, error) {
-	s, err := Load(ctx, c, []string{app}, named)
+// Named is what the operator has named. None of it may come from stored data.
+type Named struct {
+	// Topics may be used in every way, except that they are never deleted.
+	Topics []string
+	// Program is the plan of the program that the operator runs or has exported, or nil. Its topics may be used as the program
+	// uses them, and as Purpose says.
+	Program *deploy.Manifest
+	Purpose Purpose
+}
+
+// A Purpose lists what a command does to a program's topics, beyond what the program itself does.
+type Purpose []kmsg.ACLOperation
+
+// The purposes.
+var (
+	ReadOutputs = Purpose{kmsg.ACLOperationRead}
+	GrowInputs  = Purpose{kmsg.ACLOperationAlter}
+	Move        = Purpose{kmsg.ACLOperationCreate, kmsg.ACLOperationAlterConfigs, kmsg.ACLOperationRead, kmsg.ACLOperationWrite}
+)
+
+// programAllows reports whether the named program, or the command's purpose, needs an access to a topic.
+func (n Named) programAllows(a client.Access) bool {
+	isRequested := func(operation string) bool { return strings.EqualFold(operation, nameOf(a.Operation, "")) }
+	isAlwaysAllowed := a.Operation == kmsg.ACLOperationDescribe || slices.Contains(n.Purpose, a.Operation)
+	allows := func(r deploy.Resource) bool {
+		return r.Type == "topic" && r.Name == a.Name && (isAlwaysAllowed || slices.ContainsFunc(r.Operations, isRequested))
+	}
+	return n.Program != nil && (slices.Contains(n.Program.CreatedTopics(), a.Name) || slices.ContainsFunc(n.Program.Resources(), allows))
+}
+
+type programKey struct{}
+
+// WithProgram passes [Named.Program] through a function of package admin that has no parameter for it. See [ProgramOf].
+func WithProgram(ctx context.Context, program *deploy.Manifest) context.Context {
+	return context.WithValue(ctx, programKey{}, program)
+}
+
+// ProgramOf returns the program that [WithProgram] has put into ctx, or nil.
+func ProgramOf(ctx context.Context) *deploy.Manifest {
+	program, _ := ctx.Value(programKey{}).(*deploy.Manifest)
+	return program
+}
+
+// Enter returns a context in which all clients stay within an app's scope. The app's ID must come from the operator.
+func Enter(ctx context.Context, c *client.Client, app string, named Named) (context.Context, error) {
+	s, err := Load(ctx, c, app, named)
 	return client.WithScope(ctx, s.Check), err
 }
 
-// Load returns the common scope of some apps, as the cluster's ACLs and topics define it now. See [Enter].
-func Load(ctx context.Context, c *client.Client, apps, named []string) (*Scope, error) {
+// Load returns an app's scope, as the cluster's ACLs and topics define it now. See [Enter].
+func Load(ctx context.Context, c *client.Client, app string, named Named) (*Scope, error) {
 	ctx = client.WithScope(ctx, nil)
-	s := &Scope{apps: apps, named: named, taken: map[string]bool{}, hasPlan: map[string]bool{}}
+	s := &Scope{app: app, named: named, taken: map[string]bool{}}
 	err := s.loadACLs(ctx, c)
 	if err == nil {
 		err = s.loadNeighbours(ctx, c)
 	}
 	if err != nil {
-		return &Scope{}, fmt.Errorf("find out what the app may use: %w", err)
+		return &Scope{}, fmt.Errorf("find out what app %s may use: %w", app, err)
 	}
 	return s, nil
 }
 
-// loadACLs finds out what the apps' users may do. A caller that may not list the ACLs is normally one of those users, so the
-// brokers enforce the limit. If it may read every topic, it is not, and the users' permissions are unknown.
+// loadACLs sets s.mode, and finds the app's users if the caller may list the ACLs.
 func (s *Scope) loadACLs(ctx context.Context, c *client.Client) error {
 	isPrivileged, err := c.ReadsEverything(ctx)
 	if err != nil {
@@ -46,18 +89,20 @@ func (s *Scope) loadACLs(ctx context.Context, c *client.Client) error {
 	if !c.ClusterHidden(ctx) { // a denied request would leave an entry in the audit log
 		acls, err := c.ACLs(ctx, metadata.AnyACL)
 		if errors.Is(err, kerr.SecurityDisabled) {
+			s.mode = asCaller
 			return nil
 		}
 		if !errors.Is(err, client.ErrNotAuthorized) {
 			s.allowsEveryone = isPrivileged && allowsEveryone(ctx, c)
-			s.limitTo(append([]metadata.ACL{}, acls...))
+			s.limitTo(acls)
 			return err
 		}
 	}
-	if isPrivileged {
-		s.limitTo(nil)
+	denied, err := c.Denied(ctx, kmsg.ACLOperationWrite, plan.ManifestTopicName(s.app))
+	if len(denied) == 0 && !isPrivileged {
+		s.mode = asCaller
 	}
-	return nil
+	return err
 }
 
 // allowsEveryone reports whether a broker reveals that allow.everyone.if.no.acl.found is set. After an error, it returns false,
@@ -65,7 +110,7 @@ func (s *Scope) loadACLs(ctx context.Context, c *client.Client) error {
 func allowsEveryone(ctx context.Context, c *client.Client) bool {
 	brokers, err := c.Brokers(ctx)
 	i := slices.IndexFunc(brokers, func(b client.BrokerInfo) bool { return !b.Fenced && !b.Absent })
-	if err != nil || i < 0 {
+	if err != nil || i < 0 || c.ClusterDenies(ctx, kmsg.ACLOperationDescribeConfigs) {
 		return false
 	}
 	settings, err := c.Configs(ctx, client.BrokerResource(brokers[i].ID))
@@ -81,38 +126,19 @@ func (s *Scope) loadNeighbours(ctx context.Context, c *client.Client) error {
 	if err != nil {
 		return err
 	}
-	for _, id := range plan.Apps(topics) {
-		s.hasPlan[id] = true
-	}
-	for _, app := range s.apps {
-		for _, id := range plan.Neighbours(app, topics) {
-			if slices.ContainsFunc(s.apps, func(ours string) bool { return plan.IsAppOrRebuild(ours, id) }) {
-				continue
-			}
-			other, err := plantopic.ReadOther(ctx, c, id)
-			if err != nil {
-				return err
-			}
-			created := other.CreatedTopics()
-			for _, topic := range topics {
-				_, isRebuilt := plan.RebuildOfChangelog(id, topic)
-				isPresumed := plan.Owns(app, id) && (other.Unreadable != nil || isRebuilt)
-				if plan.Owns(id, topic) && (isPresumed || slices.Contains(created, topic)) {
-					s.taken[topic] = true
-				}
+	for _, id := range plan.Neighbours(s.app, topics) {
+		other, err := plantopic.ReadOther(ctx, c, id)
+		if err != nil {
+			return err
+		}
+		created := other.CreatedTopics()
+		for _, topic := range topics {
+			_, isRebuilt := plan.RebuildOfChangelog(id, topic)
+			isPresumed := plan.Owns(s.app, id) && (other.Unreadable != nil || isRebuilt)
+			if plan.Owns(id, topic) && (isPresumed || slices.Contains(created, topic)) {
+				s.taken[topic] = true
 			}
 		}
 	}
 	return nil
-}
-
-// TopicsOf returns all topics that a program uses. An operator who runs the program, or passes its exported plan, has named them.
-func TopicsOf(program *deploy.Manifest) []string {
-	topics := program.CreatedTopics()
-	for _, r := range program.Resources() {
-		if r.Type == "topic" {
-			topics = append(topics, r.Name)
-		}
-	}
-	return topics
 }

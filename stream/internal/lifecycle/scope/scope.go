@@ -8,16 +8,20 @@
 // then refuses whatever isn't one of these:
 //
 //  1. The app's own topics, groups and transactional IDs. They are named as Leat names them, and no neighbour such as the
-//     app "shop-eu" uses them. Nothing else is ever deleted, even on a cluster without ACLs.
-//  2. The topics that the operator has named, in arguments or by running the app's program.
-//  3. What the app's users may do themselves. These are the principals that may write its plan topic, and all of them need the
-//     permission, because any of them may be the author.
+//     app "shop-eu" uses them. If the app has users, the ACLs must also let them write or delete such a topic. Nothing else is
+//     ever deleted, even on a cluster without ACLs.
+//  2. What the operator has [Named], in arguments or by running the app's program.
+//  3. What the app's users may do themselves. These are the principals whose ACL for its plan topic names the app, and all of
+//     them need the permission, because any of them may be the author.
+//
+// A scope belongs to one app. A command for several apps checks each app's claims against that app's scope.
 //
 // A command also passes everything that it will touch to [client.CheckScope] before its commit and in its dry run, so that a
 // refusal changes nothing. The reasons for the rules are in docs/contributing/decisions/scope.md.
 package scope
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -30,75 +34,95 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 )
 
-// Scope is what a command may touch on behalf of some apps.
+// mode says how a scope finds out what the app's users may do.
+type mode int
+
+const (
+	// unknownUsers means that the caller isn't one of the users, and may not list the ACLs. It gets no access on their behalf.
+	unknownUsers mode = iota
+	// asCaller leaves the limit to the brokers, because the caller is one of the users, or the cluster has no authorizer.
+	asCaller
+	// byACLs means that the scope has the cluster's ACLs.
+	byACLs
+)
+
+// Scope is what a command may touch on behalf of one app.
 type Scope struct {
-	apps []string
-	// named lists the topics that the operator has named.
-	named []string
+	app   string
+	named Named
 	// taken has the topics of other apps whose IDs overlap with ours.
 	taken map[string]bool
-	// hasPlan has the IDs for which there is a plan topic.
-	hasPlan map[string]bool
-	// acls is nil if the apps' users may do whatever the caller may. Otherwise users has each app's principals and hosts.
-	acls  *metadata.ACLs
-	users map[string][]metadata.Access
+	mode  mode
+
+	// The remaining fields are only set in the mode byACLs. acls is an index of listed.
+	listed []metadata.ACL
+	acls   *metadata.ACLs
+	// users has the app's principals and their hosts.
+	users []metadata.Access
 	// allowsEveryone is set if the cluster lets everybody use the resources that have no ACL.
 	allowsEveryone bool
-	// listed has the contents of acls. It is nil if the caller may not list them.
-	listed []metadata.ACL
 }
 
-// IsLimited reports whether the caller may have permissions that the apps' users lack.
-func (s *Scope) IsLimited() bool { return s.acls != nil }
+// Name replaces [Named.Topics].
+func (s *Scope) Name(topics []string) { s.named.Topics = topics }
 
-// KnowsUsers reports whether the scope includes what an app's users may access. It doesn't if no ACL grants the app's plan topic,
-// as when the app runs as a super user, or if a privileged caller may not list the ACLs.
-func (s *Scope) KnowsUsers(app string) bool { return !s.IsLimited() || len(s.users[app]) > 0 }
+// IsLimited reports whether the caller may have permissions that the app's users lack.
+func (s *Scope) IsLimited() bool { return s.mode != asCaller }
 
-// HasOnlyOwnWriters reports whether everybody who may write to a topic is a user of all of the apps. Such a writer gains
-// nothing by forging a record in an app's name.
+// KnowsUsers reports whether the scope includes what the app's users may access. It doesn't if no ACL grants the app's plan topic,
+// as when the app runs as a super user, or if the caller isn't a user and may not list the ACLs.
+func (s *Scope) KnowsUsers() bool { return s.mode == asCaller || len(s.users) > 0 }
+
+// SomeUserMayRead reports whether the ACLs let at least one of the app's users read a topic.
+func (s *Scope) SomeUserMayRead(topic string) bool {
+	return len(s.lacking(client.OnTopics(kmsg.ACLOperationRead, topic)[0])) < len(s.users)
+}
+
+// HasOnlyOwnWriters reports whether everybody who may write to a topic may also write the app's plan. Such a writer gains
+// nothing by forging a record in the app's name.
 func (s *Scope) HasOnlyOwnWriters(topic string) bool {
-	if !s.IsLimited() {
-		return true
-	}
-	for _, writer := range s.writersOf(s.listed, topic) {
-		if slices.ContainsFunc(s.apps, func(app string) bool { return !s.acls.Allow(&writer, plan.ManifestTopicName(app)) }) {
-			return false
-		}
-	}
-	return s.listed != nil
-}
-
-// IsOutsideACLs reports whether no ACL lets anybody write to a topic, or to the app's plan topic although that exists. Then no
-// tenant has a part in either of them. That is the case if the app runs as a super user.
-func (s *Scope) IsOutsideACLs(app, topic string) bool {
-	return s.hasPlan[app] && len(s.users[app]) == 0 && s.HasOnlyOwnWriters(topic)
+	isStranger := func(writer metadata.Access) bool { return !s.acls.Allow(&writer, plan.ManifestTopicName(s.app)) }
+	return s.mode == asCaller || (s.mode == byACLs && !slices.ContainsFunc(s.writersOf(topic), isStranger))
 }
 
 // Check is a [client.Scope]. Its error lists all resources that are out of scope. If naming them would help, it wraps
-// [client.ErrNotAuthorized], so that a caller can leave out what the app's user wouldn't see either.
+// [client.ErrOutOfScope], so that a caller can leave out what the app's user wouldn't see either.
 func (s *Scope) Check(accesses ...client.Access) error {
-	var foreign, unnamed []string
+	var foreign, unnamed, reasons []string
 	for _, a := range accesses {
 		switch {
-		case s.allows(a, slices.Contains(s.named, a.Name)):
+		case s.allows(a, s.isNamed(a)):
 		case s.allows(a, true) && plan.ValidName(a.Name):
 			unnamed = append(unnamed, a.Name)
+			reasons = append(reasons, s.reason(a))
 		default:
 			foreign = append(foreign, strconv.Quote(a.Name))
 		}
 	}
-	apps := strings.Join(s.apps, ", ")
 	if len(foreign) > 0 {
 		return fmt.Errorf("the stored plan or the savepoint lists %s, which Leat has not created for app %s alone: find out who has edited it, "+
-			"and see docs/guides/savepoints.md", sortedList(foreign, ", "), apps)
+			"and see docs/guides/savepoints.md", sortedList(foreign, ", "), s.app)
 	}
-	if len(unnamed) > 0 {
-		return fmt.Errorf("%w: no ACL shows that every user of app %s may use these topics in this way, and its users could have edited "+
-			"the data that lists them: if the app should use them, run the command again with --allow-topic %s (Config.AllowTopics)",
-			client.ErrNotAuthorized, apps, sortedList(unnamed, ","))
+	if len(unnamed) == 0 {
+		return nil
 	}
-	return nil
+	why := "the app's users could have edited the data that asks for this"
+	if s.mode == unknownUsers {
+		why = "you need permission to describe the cluster to find out what the app's users may do"
+	}
+	return fmt.Errorf("%w: %s, and %s: if app %s should use these topics, run the `leat` command with --allow-topic %s (Config.AllowTopics)",
+		client.ErrOutOfScope, sortedList(reasons, "; "), why, s.app, sortedList(unnamed, ","))
+}
+
+// reason says who lacks the permission for an access to a topic.
+func (s *Scope) reason(a client.Access) string {
+	who := cmp.Or(sortedList(s.lacking(a), " or "), "a user of the app")
+	return fmt.Sprintf("no ACL shows that %s may %s %s", who, nameOf(a.Operation, "-"), a.Name)
+}
+
+// nameOf returns the words of an operation's name in lower case.
+func nameOf(operation kmsg.ACLOperation, separator string) string {
+	return strings.ToLower(strings.ReplaceAll(operation.String(), "_", separator))
 }
 
 func sortedList(names []string, separator string) string {
@@ -106,71 +130,95 @@ func sortedList(names []string, separator string) string {
 	return strings.Join(slices.Compact(names), separator)
 }
 
-// allows reports whether an access is in scope, depending on whether the operator has named a topic with its name.
+// isNamed reports whether the operator has asked for an access. If no ACL lets anybody edit the app's plan, as when it runs as
+// a super user, its program's topics may be used in every way.
+func (s *Scope) isNamed(a client.Access) bool {
+	if s.mode == byACLs && len(s.users) == 0 {
+		a.Operation = kmsg.ACLOperationDescribe
+	}
+	return slices.Contains(s.named.Topics, a.Name) || s.named.programAllows(a)
+}
+
+// allows reports whether an access is in scope, depending on whether the operator has asked for it.
 func (s *Scope) allows(a client.Access, isNamed bool) bool {
 	isNamed = isNamed && a.Resource == kmsg.ACLResourceTypeTopic
-	return slices.ContainsFunc(s.apps, func(app string) bool {
-		if s.isOwn(app, a) && (isNamed || !s.isWithheld(app, a)) {
-			return true
-		}
-		return a.Operation != kmsg.ACLOperationDelete && (isNamed || s.usersMay(app, a))
-	})
+	if s.isOwn(a) && (isNamed || !s.isNeverGranted(a)) {
+		return true
+	}
+	return a.Operation != kmsg.ACLOperationDelete && (isNamed || s.usersMay(a))
 }
 
 // isOwn reports whether a resource has a name that Leat gives to those of an app or of its rebuilds, and no neighbour uses it.
-func (s *Scope) isOwn(app string, a client.Access) bool {
+func (s *Scope) isOwn(a client.Access) bool {
 	id := a.Name
 	switch a.Resource {
 	case kmsg.ACLResourceTypeTopic:
-		_, isFeed := plan.FeedName(app, strings.TrimSuffix(a.Name, plan.PositionSuffix))
-		deletesInput := isFeed && a.Operation == kmsg.ACLOperationDelete // no command does, and a neighbour's reset forgets its sources
-		return plan.IsCreatedName(app, a.Name) && !s.taken[a.Name] && !deletesInput
+		// No command deletes a source's records or position. They may be a neighbour's, whose plan stops listing them at a reset.
+		_, isFeed := plan.FeedName(s.app, strings.TrimSuffix(a.Name, plan.PositionSuffix))
+		deletesFeed := isFeed && a.Operation == kmsg.ACLOperationDelete
+		return plan.IsCreatedName(s.app, a.Name) && !s.taken[a.Name] && !deletesFeed
 	case kmsg.ACLResourceTypeTransactionalId:
 		id, _, _ = strings.Cut(a.Name, plan.TransactionalID("", ""))
 	}
-	return plan.IsAppOrRebuild(app, id)
+	return plan.IsAppOrRebuild(s.app, id)
 }
 
-// isWithheld reports whether the ACLs contradict a topic's name. If shop's users have a grant for each of their topics, but none
-// for "shop-payments-changelog", that topic may belong to another team's Kafka Streams app. A reset makes copies with a
-// rebuild's name, for which version 0.2 didn't always grant anything.
-func (s *Scope) isWithheld(app string, a client.Access) bool {
-	_, isCopy := plan.RebuildOfChangelog(app, a.Name)
-	if a.Resource != kmsg.ACLResourceTypeTopic || len(s.users[app]) == 0 || isCopy {
+// isNeverGranted reports whether the app's users may neither write nor delete a topic, which then isn't the app's, whatever its name.
+//
+// Version 0.2 granted each topic by itself. If shop's users have such grants, but none for "shop-payments-changelog", that topic
+// may belong to another team's Kafka Streams app. The exceptions are the copies that a reset makes, which 0.2 didn't always grant.
+func (s *Scope) isNeverGranted(a client.Access) bool {
+	_, isCopy := plan.RebuildOfChangelog(s.app, a.Name)
+	if a.Resource != kmsg.ACLResourceTypeTopic || len(s.users) == 0 || isCopy {
 		return false
 	}
 	write := client.Access{Operation: kmsg.ACLOperationWrite, Resource: a.Resource, Name: a.Name}
 	remove := client.Access{Operation: kmsg.ACLOperationDelete, Resource: a.Resource, Name: a.Name}
-	return !s.usersMay(app, write) && !s.usersMay(app, remove)
+	return !s.usersMay(write) && !s.usersMay(remove)
 }
 
-// usersMay reports whether an app has users, and all of them are allowed an access.
-func (s *Scope) usersMay(app string, a client.Access) bool {
-	if !s.IsLimited() {
-		return true
-	}
-	isDenied := func(user metadata.Access) bool {
+// usersMay reports whether the app has users, and all of them are allowed an access.
+func (s *Scope) usersMay(a client.Access) bool { return s.KnowsUsers() && len(s.lacking(a)) == 0 }
+
+// lacking returns the principal of each of s.users that isn't allowed an access.
+func (s *Scope) lacking(a client.Access) (principals []string) {
+	for _, user := range s.users {
 		user.Operation = a.Operation
 		user.Resource = a.Resource
-		return !s.acls.Allow(&user, a.Name)
+		if !s.acls.Allow(&user, a.Name) {
+			principals = append(principals, user.Principal)
+		}
 	}
-	return len(s.users[app]) > 0 && !slices.ContainsFunc(s.users[app], isDenied)
+	return principals
 }
 
-// limitTo limits the scope to what some ACLs allow the apps' users.
+// limitTo limits the scope to what some ACLs allow the app's users.
+//
+// A principal that may write the plan only through a wildcard or a shorter prefix is infrastructure, such as a mirroring tool.
+// The tenant has to trust it anyway, so it counts as a user only if no ACL names the app.
 func (s *Scope) limitTo(acls []metadata.ACL) {
-	s.acls = metadata.NewACLs(acls)
+	s.mode = byACLs
 	s.listed = acls
-	s.users = map[string][]metadata.Access{}
-	for _, app := range s.apps {
-		s.users[app] = s.writersOf(acls, plan.ManifestTopicName(app))
+	s.acls = metadata.NewACLs(acls)
+	app := s.app
+	if owner, isRebuild := plan.RebuildOwner(app); isRebuild {
+		app = owner
+	}
+	planTopic := plan.ManifestTopicName(app)
+	specific := metadata.NewACLs(slices.DeleteFunc(slices.Clone(acls), func(acl metadata.ACL) bool { return !plan.Owns(app, acl.Name) }))
+	s.users = slices.DeleteFunc(s.writersOf(planTopic), func(writer metadata.Access) bool {
+		writer.Default = false
+		return !specific.Allow(&writer, planTopic)
+	})
+	if len(s.users) == 0 {
+		s.users = s.writersOf(planTopic)
 	}
 }
 
 // writersOf returns the principals that may write a topic, once for each host that their ACLs mention.
-func (s *Scope) writersOf(acls []metadata.ACL, topic string) (writers []metadata.Access) {
+func (s *Scope) writersOf(topic string) (writers []metadata.Access) {
 	anybody := metadata.ACL{Principal: metadata.EveryUser}
-	for _, acl := range append(slices.Clip(acls), anybody) {
+	for _, acl := range append(slices.Clip(s.listed), anybody) {
 		user := metadata.Access{
 			Principal: acl.Principal, Host: acl.SomeHost(), Operation: kmsg.ACLOperationWrite, Resource: kmsg.ACLResourceTypeTopic,
 			Default: s.allowsEveryone,

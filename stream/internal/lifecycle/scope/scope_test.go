@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 const (
@@ -71,10 +72,14 @@ func TestTopicsInScope(t *testing.T) {
 		"deny beats allow":                          {acls{plan, allow("ann", read, "*"), denied(orders)}, read, "orders", false},
 		"both from the same hosts":                  {acls{from("10.0.0.0/8", plan), from("10.0.0.0/8", orders)}, read, "orders", true},
 		"the plan from more hosts":                  {acls{plan, from("10.0.0.1", orders)}, read, "orders", false},
+		"a wildcard writer isn't a user":            {acls{plan, orders, allow("connect", write, "*")}, read, "orders", true},
+		"nor is one that may also read the plan":    {acls{plan, orders, allow("bob", write, "*"), allow("bob", read, "shop-")}, read, "orders", true},
+		"a wildcard writer is the only one":         {acls{allow("ann", write, "*"), orders}, read, "orders", true},
+		"two wildcard writers are the only ones":    {acls{allow("ann", write, "*"), allow("bob", write, "*"), orders}, read, "orders", false},
 		"a named topic is written":                  {acls{plan}, write, "named", true},
 		"a named topic is never deleted":            {acls{plan}, remove, "named", false},
 	} {
-		s := &Scope{apps: []string{"shop"}, named: []string{"named"}, taken: map[string]bool{"shop-eu-totals-changelog": true}}
+		s := &Scope{app: "shop", mode: asCaller, named: Named{Topics: []string{"named"}}, taken: map[string]bool{"shop-eu-totals-changelog": true}}
 		if c.acls != nil {
 			s.limitTo(c.acls)
 		}
@@ -85,7 +90,7 @@ func TestTopicsInScope(t *testing.T) {
 }
 
 func TestClusterThatAllowsEveryone(t *testing.T) {
-	s := &Scope{apps: []string{"shop"}, allowsEveryone: true}
+	s := &Scope{app: "shop", allowsEveryone: true}
 	s.limitTo([]metadata.ACL{allow("bob", read, "payroll")})
 	for topic, want := range map[string]bool{"orders": true, "payroll": false} {
 		if err := s.Check(client.OnTopics(read, topic)...); (err == nil) != want {
@@ -95,8 +100,7 @@ func TestClusterThatAllowsEveryone(t *testing.T) {
 }
 
 func TestGroupsAndTransactionsInScope(t *testing.T) {
-	s := &Scope{apps: []string{"shop"}, named: []string{"billing"}}
-	s.limitTo(nil)
+	s := &Scope{app: "shop", named: Named{Topics: []string{"billing"}}}
 	for id, want := range map[string]bool{"shop": true, "shop-rebuild-0123abcd": true, "shop-eu": false, "billing": false} {
 		for _, a := range []client.Access{
 			{Operation: read, Resource: kmsg.ACLResourceTypeGroup, Name: id},
@@ -110,13 +114,47 @@ func TestGroupsAndTransactionsInScope(t *testing.T) {
 }
 
 func TestRefusalListsAllTopics(t *testing.T) {
-	s := &Scope{apps: []string{"shop"}}
-	s.limitTo(nil)
+	s := &Scope{app: "shop"}
 	err := s.Check(client.OnTopics(read, "b", "shop-plan", "a", "b")...)
 	if !errors.Is(err, client.ErrNotAuthorized) || !strings.Contains(err.Error(), "--allow-topic a,b ") {
 		t.Errorf("got %v", err)
 	}
 	if err := s.Check(client.OnTopics(read, "a;reboot")...); err == nil || strings.Contains(err.Error(), "--allow-topic") {
 		t.Errorf("for shell code, got %v", err)
+	}
+}
+
+func TestRefusalNamesUserAndOperation(t *testing.T) {
+	s := &Scope{app: "shop"}
+	s.limitTo([]metadata.ACL{allow("ann", write, "shop-"), allow("bob", write, "shop-"), allow("ann", read, "orders")})
+	if err := s.Check(client.OnTopics(read, "orders")...); err == nil || !strings.Contains(err.Error(), "that User:bob may read orders") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestProgramAllowsOnlyItsOperations(t *testing.T) {
+	program := &deploy.Manifest{App: "shop"}
+	program.Topics = []deploy.ManifestTopic{{Topic: "orders", Role: "source"}, {Topic: "totals", Role: "sink", Key: "string", Value: "string"}}
+	for _, c := range []struct {
+		purpose   Purpose
+		operation kmsg.ACLOperation
+		topic     string
+		want      bool
+	}{
+		{nil, read, "orders", true},
+		{nil, write, "orders", false},
+		{nil, kmsg.ACLOperationAlter, "orders", false},
+		{nil, write, "totals", true},
+		{nil, read, "totals", false},
+		{GrowInputs, kmsg.ACLOperationAlter, "orders", true},
+		{Move, write, "orders", true},
+		{Move, write, "payroll", false},
+		{Move, remove, "orders", false},
+	} {
+		s := &Scope{app: "shop", named: Named{Program: program, Purpose: c.purpose}}
+		s.limitTo([]metadata.ACL{allow("ann", write, "shop-")})
+		if err := s.Check(client.OnTopics(c.operation, c.topic)...); (err == nil) != c.want {
+			t.Errorf("%v: %v", c, err)
+		}
 	}
 }

@@ -2,6 +2,7 @@ package tenants
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -59,6 +60,7 @@ func TestForgeries(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			tryAll(t, template, chosen, actions)
+			_ = checkSharedSavepoints(t, template, chosen) // the tenant may be left out
 		})
 	}
 
@@ -96,6 +98,9 @@ func FuzzForgeries(f *testing.F) {
 			forgeries = append(forgeries, decodeForgery(b[0], int(b[1])<<8|int(b[2]), pick(lures, int(b[3]))))
 		}
 		tryAll(t, template, forgeries, append(actions[:1:1], pick(actions, int(chosen)))) // some actions use the exported plan
+		if strings.HasPrefix(pick(actions, int(chosen)).name, "leat app save") {
+			_ = checkSharedSavepoints(t, template, forgeries) // the tenant may be left out
+		}
 	})
 }
 
