@@ -206,7 +206,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer start(func(ctx context.Context) { a.copyForRescale(ctx, p) })()
 	defer start(func(ctx context.Context) { a.runMember(ctx, p) })()
 	defer func() {
-		if view, _ := p.member.View(); err == nil && p.startup.IsSettled() && view.Self.Program == view.Census.Program {
+		if view, _ := p.member.View(); err == nil && p.Startup.IsSettled() && view.Self.Program == view.Census.Program {
 			a.writeIntent(ctx, p, plantopic.Stopped)
 		}
 	}()
@@ -222,7 +222,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer start(p.tidy)()
 	defer start(p.whenSettled(func(ctx context.Context) { a.removeUnusedStores(ctx, p) }))()
 	defer start(func(ctx context.Context) { a.watchDiskReads(ctx, p) })()
-	defer start(p.whenSettled(p.deployer.FollowRetention))()
+	defer start(p.whenSettled(p.Deployer.FollowRetention))()
 	defer start(p.whenSettled(func(ctx context.Context) { a.awaitCatchUp(ctx, p) }))()
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()
@@ -230,7 +230,7 @@ func (a *App) run(ctx context.Context) (err error) {
 		p.meter.Run(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout, Failover: a.cfg.FailoverTimeout}, p.wakeWorkers)
 	}))()
 	defer start(p.whenSettled(func(ctx context.Context) {
-		p.watcher.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign, p.isAdmitted)
+		p.Watcher.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign, p.isAdmitted)
 	}))()
 
 	defer start(func(ctx context.Context) {
@@ -264,7 +264,7 @@ func (a *App) run(ctx context.Context) (err error) {
 
 func (a *App) hostOfGuests(p *process) Host {
 	return Host{
-		AppID: a.cfg.AppID, Bootstrap: a.cfg.Bootstrap, Dialer: a.cfg.client().LoggedIn(), Stores: p.disk, Topic: p.topicIDs.ID,
+		AppID: a.cfg.AppID, Bootstrap: a.cfg.Bootstrap, Dialer: a.cfg.client().LoggedIn(), Stores: p.disk, Topic: p.IDs.ID,
 		ReplicationFactor: a.cfg.ReplicationFactor, Logger: a.monitor.Log,
 	}
 }

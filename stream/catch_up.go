@@ -13,7 +13,7 @@ const catchUpInterval = 200 * time.Millisecond
 // awaitCatchUp starts the corrections that follow a reset or a restore, once their tables include the input that exists now.
 // That covers whatever the app had read before it was rewound.
 func (a *App) awaitCatchUp(ctx context.Context, p *process) {
-	if !p.startup.Deployment().AwaitsInput() {
+	if !p.Startup.Deployment().AwaitsInput() {
 		return
 	}
 	a.monitor.Log.Info().Msg("the app was reset or restored, so its keyed outputs wait until it has caught up with its input and with event time")
@@ -24,7 +24,7 @@ func (a *App) awaitCatchUp(ctx context.Context, p *process) {
 		topics = waits[sub.ID].Topics
 	}
 	for range pause.Every(ctx, catchUpInterval) {
-		s, err := p.poller.Ends(ctx, topics)
+		s, err := p.Poller.Ends(ctx, topics)
 		if err != nil {
 			continue // outages are reported elsewhere
 		}

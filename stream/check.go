@@ -31,17 +31,17 @@ func (a *App) Check(ctx context.Context) (err error) {
 			err = fmt.Errorf("stream: app %q: %w", a.cfg.AppID, err)
 		}
 	}()
-	p.client, err = newClient(a.cfg)
+	p.Client, err = newClient(a.cfg)
 	if err != nil {
 		return err
 	}
-	p.atEnd(p.client.Close)
-	if err := p.client.Reach(ctx); err != nil {
+	p.atEnd(p.Client.Close)
+	if err := p.Client.Reach(ctx); err != nil {
 		return err
 	}
 	_, certsErr := certs.Open(certs.Files{KeyStore: a.cfg.Query.KeyStore, TrustStore: a.cfg.Query.TrustStore}, a.monitor.Log)
-	checker := startup.NewChecker(a.newStartupConfig(p.client))
-	return errors.Join(a.checkTransactions(ctx, p.client), checker.Check(ctx), a.prepareSchemas(ctx, true), a.openBackends(p), certsErr,
+	checker := startup.NewChecker(a.newStartupConfig(p.Client))
+	return errors.Join(a.checkTransactions(ctx, p.Client), checker.Check(ctx), a.prepareSchemas(ctx, true), a.openBackends(p), certsErr,
 		checkPort("Config.Query.Listen", a.cfg.Query.Listen, query.Off),
 		checkPort("Config.LivenessListen", a.cfg.LivenessListen, member.LivenessOff))
 }

@@ -75,6 +75,6 @@ func (c controls) Kill(cut func()) {
 	}
 	c.app.monitor.Fail(errors.New("killed by the test"))
 	if p != nil {
-		p.client.Close() // otherwise Run spends seconds trying to leave the group
+		p.Client.Close() // otherwise Run spends seconds trying to leave the group
 	}
 }

@@ -89,11 +89,11 @@ func (a *App) keepIntent(ctx context.Context, p *process) {
 // countCrashesInCluster notices the crashes that markRunning can't, because there is no state directory or it was lost.
 // If this process is alone in its group and the app is still meant to run, the previous process has crashed.
 func (a *App) countCrashesInCluster(ctx context.Context, p *process) error {
-	group, err := p.client.DescribeGroup(ctx, a.cfg.AppID)
+	group, err := p.Client.DescribeGroup(ctx, a.cfg.AppID)
 	if err != nil || len(group.Members) > 1 {
 		return err
 	}
-	life, err := plantopic.ReadLife(ctx, p.client, a.cfg.AppID)
+	life, err := plantopic.ReadLife(ctx, p.Client, a.cfg.AppID)
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (a *App) countCrashesInCluster(ctx context.Context, p *process) error {
 	if crashes == 0 && life.Crashes == 0 {
 		return nil
 	}
-	return plantopic.WriteCrashes(ctx, p.client, a.cfg.AppID, crashes, now)
+	return plantopic.WriteCrashes(ctx, p.Client, a.cfg.AppID, crashes, now)
 }
 
 // crashesInRow returns the number of consecutive crashes, including the latest. A crash after a long uptime restarts
@@ -125,9 +125,9 @@ func crashesInRow(earlier int, lived time.Duration) int {
 func (a *App) writeIntent(ctx context.Context, p *process, intent plantopic.Intent) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), intentTimeout)
 	defer cancel()
-	found, err := p.client.Topics(ctx, plan.ManifestTopicName(a.cfg.AppID))
+	found, err := p.Client.Topics(ctx, plan.ManifestTopicName(a.cfg.AppID))
 	if err == nil && len(found) > 0 {
-		err = plantopic.WriteIntent(ctx, p.client, a.cfg.AppID, intent, a.cfg.tuning().Now())
+		err = plantopic.WriteIntent(ctx, p.Client, a.cfg.AppID, intent, a.cfg.tuning().Now())
 	}
 	if err != nil {
 		a.monitor.Log.Info().Err(err).Str("intent", string(intent)).Msg("writing to the plan topic failed, so the console may confuse a stop with a crash")

@@ -48,7 +48,7 @@ func (a *App) countDeadLetters(ctx context.Context, p *process) {
 func (a *App) updateDeadLetters(ctx context.Context, p *process, c *redrive.Counter) bool {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // after a timeout, the next call resumes the count
 	defer cancel()
-	err := c.Update(ctx, p.client)
+	err := c.Update(ctx, p.Client)
 	switch {
 	case errors.Is(err, client.ErrNotAuthorized):
 		a.monitor.SetDeadLetters(c.Topic, &report.Problem{Kind: status.UncountedDeadLetters, Subject: c.Topic})

@@ -28,7 +28,7 @@ func (a *App) removeUnusedStores(ctx context.Context, p *process) {
 	})
 	period := a.cfg.tuning().KeepUnusedStores
 	for canRemove && pause.For(ctx, period/10) {
-		if view, _ := p.member.View(); a.State() != Running || !view.Census.Admits(p.deployer.Program()) {
+		if view, _ := p.member.View(); a.State() != Running || !view.Census.Admits(p.Deployer.Program()) {
 			continue // the process doesn't know yet which tasks it will get
 		}
 		owned := a.monitor.Owned()

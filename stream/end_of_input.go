@@ -59,12 +59,12 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 	if err := a.awaitCleanup(ctx, p); err != nil {
 		return err
 	}
-	if err := a.awaitCorrections(ctx, p, p.startup.Deployment().BeforeInput()); err != nil {
+	if err := a.awaitCorrections(ctx, p, p.Startup.Deployment().BeforeInput()); err != nil {
 		return err
 	}
 	defer p.meter.EndInput()()
 	defer start(func(ctx context.Context) { a.reportOpenTransactions(ctx, p) })()
-	if err := a.awaitCorrections(ctx, p, p.startup.Deployment()); err != nil {
+	if err := a.awaitCorrections(ctx, p, p.Startup.Deployment()); err != nil {
 		return err
 	}
 	atRest := func() bool {
@@ -113,7 +113,7 @@ func (a *App) awaitCleanup(ctx context.Context, p *process) error {
 func (a *App) awaitCorrections(ctx context.Context, p *process, d *plan.Deployment) error {
 	topics := progress.NewEndOfInput(a.plan, a.cfg.AppID).Topics
 	for len(d.Backfills) > 0 {
-		s, err := p.poller.Ends(ctx, topics)
+		s, err := p.Poller.Ends(ctx, topics)
 		if a.process.Load() != p || a.State() == Stopping {
 			return cmp.Or(ctx.Err(), ErrNotRunning)
 		}
@@ -132,10 +132,10 @@ func (a *App) awaitCorrections(ctx context.Context, p *process, d *plan.Deployme
 func (a *App) awaitProcessed(ctx context.Context, p *process, atRest func() bool) error {
 	end := progress.NewEndOfInput(a.plan, a.cfg.AppID)
 	inspect := func(s *progress.Snapshot) (*progress.Snapshot, error) {
-		s, err := plantopic.Inspect(ctx, p.client, s, end.Topics...)
+		s, err := plantopic.Inspect(ctx, p.Client, s, end.Topics...)
 		if damage, ok := errors.AsType[*client.UnreadableError](err); ok {
 			// The app can only reach the end if it is allowed to skip the damaged batch.
-			skips, err := plantopic.ReadSkips(ctx, p.client, a.cfg.AppID)
+			skips, err := plantopic.ReadSkips(ctx, p.Client, a.cfg.AppID)
 			if skips.Allow(damage) {
 				return s, nil
 			}
@@ -148,7 +148,7 @@ func (a *App) awaitProcessed(ctx context.Context, p *process, atRest func() bool
 			return ctx.Err()
 		}
 		rested := atRest()
-		s, err := p.poller.Ends(ctx, end.Topics)
+		s, err := p.Poller.Ends(ctx, end.Topics)
 		if err == nil {
 			done, err = end.Observe(s, rested, inspect)
 		}
@@ -167,7 +167,7 @@ func (a *App) reportOpenTransactions(ctx context.Context, p *process) {
 	topics := progress.NewEndOfInput(a.plan, a.cfg.AppID).Inputs
 	before := map[client.Partition]int64{}
 	for pause.For(ctx, time.Second) {
-		s, err := p.poller.Try(ctx, plantopic.Query{Ends: topics, Lag: topics})
+		s, err := p.Poller.Try(ctx, plantopic.Query{Ends: topics, Lag: topics})
 		if err != nil {
 			continue // outages are reported elsewhere
 		}

@@ -74,7 +74,7 @@ func (a *App) logFindings(ctx context.Context, p *process) {
 	c := a.newRecordCheck(p)
 	c.checkExpectations(ctx)
 	if topics := slices.Sorted(maps.Keys(c.samples)); len(topics) > 0 {
-		s, err := p.poller.Try(ctx, plantopic.Query{Ends: topics, Lag: topics, SkipOffline: true})
+		s, err := p.Poller.Try(ctx, plantopic.Query{Ends: topics, Lag: topics, SkipOffline: true})
 		if err != nil {
 			c.logFailure(ctx, err)
 			return
@@ -142,7 +142,7 @@ func (c *recordCheck) checkExpectations(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	processed := c.processed()
-	s, err := c.process.poller.Try(limited, plantopic.Query{Ends: topics, SkipOffline: true})
+	s, err := c.process.Poller.Try(limited, plantopic.Query{Ends: topics, SkipOffline: true})
 	if err != nil {
 		c.logFailure(ctx, err)
 		return
@@ -187,7 +187,7 @@ func (c *recordCheck) checkFields(ctx context.Context, topic string, ends []int6
 		if i < mostSampled && records < expect.RecentValues && bytes < sampleBytes {
 			at := client.Partition{Topic: topic, Partition: int32(partition)}
 			from := max(s.ends[partition], ends[partition]-perPartition)
-			if err := c.process.client.ReadCommitted(limited, at, from, ends[partition], add); err != nil {
+			if err := c.process.Client.ReadCommitted(limited, at, from, ends[partition], add); err != nil {
 				c.logFailure(ctx, err)
 				continue
 			}
@@ -215,13 +215,13 @@ func (c *recordCheck) lookBack(ctx context.Context, topic string, ends []int64, 
 		}
 		slices.SortStableFunc(partitions, func(a, b client.Partition) int { return cmp.Compare(ends[b.Partition], ends[a.Partition]) })
 		partitions = partitions[:min(len(partitions), mostSampled)]
-		starts, err := c.process.client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
+		starts, err := c.process.Client.ListOffsets(ctx, partitions, client.EarliestOffset, false)
 		if err != nil {
 			return err
 		}
 		read := func(p client.Partition, from, to int64) error {
 			bytesLeft := 2 * lookBackBytes / len(partitions) // earlier values may be much larger than usual
-			return c.process.client.ReadRange(ctx, p, from, to, true, func(r *plan.Record) error {
+			return c.process.Client.ReadRange(ctx, p, from, to, true, func(r *plan.Record) error {
 				each(int(p.Partition), r.Value)
 				bytesLeft -= len(r.Value)
 				if bytesLeft < 0 {

@@ -13,10 +13,10 @@ import (
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/task"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/internal/process/intake"
 	"github.com/leatlog/leat/stream/internal/process/outage"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 )
 
 // This file keeps an app's global tables up to date. Every process reads all their partitions, outside the consumer
@@ -24,17 +24,12 @@ import (
 
 // globalConfig configures [globalTables].
 type globalConfig struct {
-	// Topics lists the tables' topics, and Backend stores their rows.
-	Topics  []string
+	wiring.Base
+	// Plan declares the tables, and Backend stores their rows.
+	Plan    *plan.Physical
 	Backend state.Backend
-	// Declared holds the topic settings that the topology declares.
-	Declared map[string]plan.TopicSettings
-	// Recoder returns the function that normalizes a topic's schema-encoded records for lookup by key.
-	Recoder func(topic string) plan.Recoder
-	Client  *client.Client
 	// Fetcher is shared by all global tables, and is closed with them.
 	Fetcher *client.Fetcher
-	Monitor *monitor.Monitor
 	Damages intake.Judge
 }
 
@@ -64,7 +59,7 @@ func openGlobalTables(ctx context.Context, cfg globalConfig) (*globalTables, err
 		feeds: make(map[client.Partition]*globalFeed), sizes: make(map[string]int), grown: make(chan struct{}, 1), stop: func() {},
 		tick: time.NewTicker(time.Second),
 	}
-	if len(cfg.Topics) == 0 {
+	if len(cfg.Plan.Globals) == 0 {
 		g.tick.Stop()
 	}
 	if err := g.restore(ctx); err != nil {
@@ -84,7 +79,7 @@ func openGlobalTables(ctx context.Context, cfg globalConfig) (*globalTables, err
 // restore reads the topics up to their current end offsets.
 func (g *globalTables) restore(ctx context.Context) error {
 	begin := time.Now()
-	for _, name := range g.cfg.Topics {
+	for _, name := range g.cfg.Plan.Globals {
 		table, err := task.NewGlobal(ctx, g.cfg.Backend, name)
 		if err != nil {
 			return fmt.Errorf("global table of topic %q: %w", name, err)
@@ -94,7 +89,7 @@ func (g *globalTables) restore(ctx context.Context) error {
 			return err
 		}
 	}
-	for slices.ContainsFunc(g.cfg.Topics, g.incomplete) {
+	for slices.ContainsFunc(g.cfg.Plan.Globals, g.incomplete) {
 		if err := g.await(ctx); err != nil {
 			return err
 		}
@@ -116,7 +111,7 @@ func (g *globalTables) read(ctx context.Context, name string) error {
 	}
 	t, ok := topics[name]
 	if !ok {
-		return fmt.Errorf("topic %q of a global table does not exist: create it with: %s", name, g.cfg.Declared[name].CreateCommand(name))
+		return fmt.Errorf("topic %q of a global table does not exist: create it with: %s", name, g.cfg.Plan.Declared[name].CreateCommand(name))
 	}
 	partitions := slices.DeleteFunc(t.All(), func(p client.Partition) bool { return g.feeds[p] != nil })
 	begins, ends, err := g.cfg.Client.Bounds(ctx, partitions, true)
@@ -162,7 +157,7 @@ func (g *globalTables) await(ctx context.Context) error {
 	case <-g.tick.C: // keeps progress reports coming while an open transaction blocks the fetch
 		return nil
 	case <-g.grown:
-		for _, name := range g.cfg.Topics {
+		for _, name := range g.cfg.Plan.Globals {
 			// If the topic was deleted, reading resumes once it is recreated.
 			if err := g.read(ctx, name); err != nil && ctx.Err() == nil {
 				g.cfg.Monitor.Log.Warn().Err(err).Str("topic", name).Msg("could not check a global table for new partitions")
@@ -176,7 +171,7 @@ func (g *globalTables) await(ctx context.Context) error {
 
 // reportProgress reports each table's lag to the monitor.
 func (g *globalTables) reportProgress() {
-	for _, name := range g.cfg.Topics {
+	for _, name := range g.cfg.Plan.Globals {
 		var partitions []symptom.Partition
 		for p := (client.Partition{Topic: name}); g.feeds[p] != nil; p.Partition++ {
 			f := g.feeds[p]
@@ -191,7 +186,7 @@ func (g *globalTables) reportProgress() {
 // apply applies fetched records.
 func (g *globalTables) apply(ctx context.Context) error {
 	g.intake.Take()
-	for _, name := range g.cfg.Topics {
+	for _, name := range g.cfg.Plan.Globals {
 		err := g.applyTopic(ctx, name)
 		if errors.Is(err, client.ErrTopicRecreated) {
 			err = g.readAgain(ctx, name, err)
@@ -233,7 +228,7 @@ func (g *globalTables) applyTopic(ctx context.Context, name string) error {
 // could find.
 func (g *globalTables) recode(ctx context.Context, topic string, records []plan.Record) error {
 	m := g.cfg.Monitor
-	return outage.Recode(ctx, g.cfg.Recoder(topic), records, func(err error) {
+	return outage.Recode(ctx, g.cfg.Plan.Recoder(topic), records, func(err error) {
 		m.Warn(topic, fmt.Errorf("the global table is waiting: %w", err))
 		g.reportProgress()
 	}, func(err error) { m.Dropped(topic, plan.DropError, err) })
@@ -242,7 +237,7 @@ func (g *globalTables) recode(ctx context.Context, topic string, records []plan.
 // TopicsChecked makes the tables pick up new partitions. Call it periodically with fresh topic metadata, from one
 // goroutine at a time.
 func (g *globalTables) TopicsChecked(topics map[string]*client.Topic) {
-	for _, name := range g.cfg.Topics {
+	for _, name := range g.cfg.Plan.Globals {
 		t, there := topics[name]
 		if !there || len(t.Partitions) == g.sizes[name] {
 			continue

@@ -91,7 +91,7 @@ func (a *App) Ready() error {
 	if state := a.State(); !a.monitor.WasReady() || state == Stopping || state == Stopped || state == Failed {
 		return fmt.Errorf("stream: the app is not ready: its state is %s", state)
 	}
-	if p := a.process.Load(); p != nil && !a.monitor.WaitsForOthers() && !p.startup.IsSettled() {
+	if p := a.process.Load(); p != nil && !a.monitor.WaitsForOthers() && !p.Startup.IsSettled() {
 		return errors.New("stream: the app is not ready: it has to prepare its handover again")
 	}
 	return nil
@@ -107,7 +107,7 @@ func (a *App) addHealth(h *Health) {
 	if p == nil {
 		return
 	}
-	h.MissingTopics = p.watcher.Missing()
+	h.MissingTopics = p.Watcher.Missing()
 	h.Sources = p.sources.Health()
 	h.Sinks = p.sinks.Health()
 	h.Standbys, _ = p.standbys.Following()
@@ -123,10 +123,10 @@ func (a *App) addWork(work *symptom.Process) {
 	}
 	view, _ := p.member.View()
 	isRestoring := view.Census.Serving > 0 && !view.IsServing() && !p.standbys.AreWarm()
-	if isRestoring || (p.deployer.IsRebuilding() && !p.rebuild.supervisor.IsClose()) {
+	if isRestoring || (p.Deployer.IsRebuilding() && !p.rebuild.supervisor.IsClose()) {
 		work.Joining = false // the process doesn't want any tasks yet
 	}
-	if p.deployer.IsRescaling() && (isRestoring || p.rescale.Remaining() > 0) { // however long the copy takes, it is no stall
+	if p.Deployer.IsRescaling() && (isRestoring || p.rescale.Remaining() > 0) { // however long the copy takes, it is no stall
 		work.Joining = false
 		work.DeployWait = ""
 	}

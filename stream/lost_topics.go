@@ -28,23 +28,23 @@ func (a *App) rescueProgram(c *client.Client) rescue.Program {
 
 // openGuard sets p.copies and p.guard. The state backends must be open.
 func (a *App) openGuard(ctx context.Context, p *process) error {
-	cluster, err := rescue.ClusterOf(ctx, p.client, a.cfg.Bootstrap)
+	cluster, err := rescue.ClusterOf(ctx, p.Client, a.cfg.Bootstrap)
 	if err != nil {
 		return err
 	}
-	program := a.rescueProgram(p.client)
+	program := a.rescueProgram(p.Client)
 	p.copies = rescue.NewCopies(program, p.disk, a.monitor.Log)
 	p.closers = append(p.closers, p.copies.Close)
 	p.guard = rescue.NewGuard(rescue.Config{
-		Program: program, Cluster: cluster, IDs: p.topicIDs, Monitor: a.monitor, Copies: p.copies,
-		Settle: p.deployer.Settle, Halt: a.halt, Resume: a.endHalt,
+		Program: program, Cluster: cluster, IDs: p.IDs, Monitor: a.monitor, Copies: p.copies,
+		Settle: p.Deployer.Settle, Halt: a.halt, Resume: a.endHalt,
 	})
 	a.monitor.AddCheck(p.guard.Problems)
-	p.watcher.IsReportedElsewhere = func(topic string) bool {
-		_, isEvents := p.topicIDs.Pinned(topic)
+	p.Watcher.IsReportedElsewhere = func(topic string) bool {
+		_, isEvents := p.IDs.Pinned(topic)
 		return isEvents || p.guard.IsHalted()
 	}
-	return p.copies.ClearOutdated(ctx, p.topicIDs)
+	return p.copies.ClearOutdated(ctx, p.IDs)
 }
 
 // watchForLosses runs the running process's guard until ctx ends.

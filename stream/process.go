@@ -26,16 +26,20 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
 	"github.com/leatlog/leat/stream/internal/lifecycle/handover"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/internal/process/budget"
 	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/stream/internal/process/poller"
+	"github.com/leatlog/leat/stream/internal/process/positions"
+	"github.com/leatlog/leat/stream/internal/process/progressmeter"
 	"github.com/leatlog/leat/stream/internal/process/runner"
 	"github.com/leatlog/leat/stream/internal/process/spill"
 	"github.com/leatlog/leat/stream/internal/process/standby"
 	"github.com/leatlog/leat/stream/internal/process/unreadable"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/query/included"
 	"github.com/leatlog/leat/stream/internal/topics/keys"
@@ -68,7 +72,7 @@ const (
 //	runner     drives a worker, the core engine, on a goroutine
 //	global     keeps the global tables up to date
 //	guard      halts the process if an events topic or a vault is lost
-//	topics     creates, checks and watches the topics, see topicParts
+//	topics     creates, checks and watches the topics, see wiring.Base
 //	poller     polls offsets to measure the app's progress
 //	monitor    collects state, health, metrics and errors
 //
@@ -83,11 +87,16 @@ const (
 // Config callbacks may safely call App methods. The only lock from the first two levels that those methods take is
 // App.pausing, which is never held while calling the monitor.
 type process struct {
-	topicParts
+	wiring.Base
+	drain        *drain.Drain
+	positions    *positions.Finder
+	fingerprints *positions.Fingerprints
+	consumed     *positions.Consumed
+	meter        *progressmeter.Meter
+	purger       *purger
+
 	budget       budget.Budget
-	client       *client.Client
-	disk, memory state.Backend // identical if there is no state directory
-	poller       *poller.Poller
+	disk, memory state.Backend  // identical if there is no state directory
 	copies       *rescue.Copies // wraps disk for the stores of events
 	guard        *rescue.Guard
 	runners      []*runner.Runner
@@ -153,52 +162,56 @@ func (a *App) closeAfter(p *process, err error) error {
 // connect connects to the cluster, compares the plan with the deployed one, and creates the components. It creates
 // a new entity's commands and replies topics, but leaves other changes to the cluster to [startup.Deployer.Settle].
 func (a *App) connect(ctx context.Context, p *process) (err error) {
+	p.Base = wiring.Base{
+		App: a.cfg.AppID, Monitor: a.monitor, Follower: a.follower, Now: a.cfg.tuning().Now, Codec: a.cfg.codec(),
+		ReplicationFactor: a.cfg.ReplicationFactor, AcceptLostRecords: a.cfg.AcceptLostRecords, OnlyDrains: a.cfg.Drain,
+	}
 	p.budget = budget.Budget(a.cfg.MemoryBytes)
 	if a.cfg.TuneGC && a.follower == nil { // a rebuild borrows its app's budget
 		p.atEnd(p.budget.Enforce(a.monitor.Log))
 	}
 	connection := a.cfg.client()
 	connection.Continuity = &client.Continuity{Group: a.cfg.AppID, Broken: a.clusterWentBack, Restored: a.clusterWasRestored}
-	p.client, err = client.New(connection)
+	p.Client, err = client.New(connection)
 	if err != nil {
 		return err
 	}
-	p.atEnd(p.client.Close)
-	p.poller = poller.New(p.client, a.cfg.AppID, a.cfg.tuning().Now)
-	p.atEnd(p.poller.Close)
-	p.topicParts = a.newTopicParts(p.client, p.poller)
+	p.atEnd(p.Client.Close)
+	p.Poller = poller.New(p.Client, a.cfg.AppID, a.cfg.tuning().Now)
+	p.atEnd(p.Poller.Close)
+	a.createTopicParts(p)
 	p.atEnd(p.positions.Close)
-	p.poller.Complete = func(s *progress.Snapshot) *progress.Snapshot {
+	p.Poller.Complete = func(s *progress.Snapshot) *progress.Snapshot {
 		if a.cfg.Drain { // unlike the drain at a stop, this one has time to finish the corrections
-			return s.Correcting(a.plan, a.cfg.AppID, p.startup.Deployment().BeforeInput())
+			return s.Correcting(a.plan, a.cfg.AppID, p.Startup.Deployment().BeforeInput())
 		}
-		return s.Backfilling(a.plan, a.cfg.AppID, p.startup.Deployment())
+		return s.Backfilling(a.plan, a.cfg.AppID, p.Startup.Deployment())
 	}
-	if err := p.client.Reach(ctx); err != nil {
+	if err := p.Client.Reach(ctx); err != nil {
 		return err
 	}
-	if err := a.checkTransactions(ctx, p.client); err != nil {
+	if err := a.checkTransactions(ctx, p.Client); err != nil {
 		return err
 	}
 	if err := a.prepareSchemas(ctx, true); err != nil {
 		return err
 	}
-	if err := a.finishBeforeStart(ctx, p.client); err != nil {
+	if err := a.finishBeforeStart(ctx, p.Client); err != nil {
 		return err
 	}
-	if err := rescue.CheckStart(ctx, a.rescueProgram(p.client)); err != nil {
+	if err := rescue.CheckStart(ctx, a.rescueProgram(p.Client)); err != nil {
 		return err
 	}
-	if err := a.createMessageTopics(ctx, p.client); err != nil {
+	if err := a.createMessageTopics(ctx, p.Client); err != nil {
 		return err
 	}
 	if err := a.prepareDeploy(ctx, p); err != nil {
 		return err
 	}
-	if err := rescue.CheckReader(ctx, a.rescueProgram(p.client)); err != nil {
+	if err := rescue.CheckReader(ctx, a.rescueProgram(p.Client)); err != nil {
 		return err
 	}
-	p.budget = p.budget.ToDivide(a.plan, p.topics.Layout().Tasks)
+	p.budget = p.budget.ToDivide(a.plan, p.Topics.Layout().Tasks)
 	if err := a.openBackends(p); err != nil {
 		return err
 	}
@@ -225,9 +238,9 @@ func (a *App) handoverPatience() time.Duration {
 
 func (a *App) handoverConfig(p *process) handover.Config {
 	cfg := handover.Config{
-		Monitor: a.monitor, Member: p.member, Deployer: p.deployer, Drain: p.drain, CheckTopics: p.guard.Recheck,
+		Monitor: a.monitor, Member: p.member, Deployer: p.Deployer, Drain: p.drain, CheckTopics: p.guard.Recheck,
 		AreWarm: p.standbys.AreWarm, CheckpointStandbys: p.standbys.Checkpoint,
-		Finish:           func(ctx context.Context) error { return a.finishOperation(ctx, p.client) },
+		Finish:           func(ctx context.Context) error { return a.finishOperation(ctx, p.Client) },
 		IsRebuildFailing: a.isRebuildFailing, SetTargets: p.setTargets, OrderDelay: a.cfg.OrderDelay, CommitInterval: a.cfg.CommitInterval,
 		DrainTimeout: a.cfg.tuning().StopTimeout / 2, DrainPatience: a.cfg.tuning().DrainPatience, SessionTimeout: a.cfg.SessionTimeout,
 		Patience: a.handoverPatience(), Rescale: p.rescale,
@@ -244,10 +257,8 @@ func (a *App) handoverConfig(p *process) handover.Config {
 func (a *App) openSources(ctx context.Context, p *process) (err error) {
 	cfg := &a.cfg
 	p.sources, err = sources.Open(ctx, sources.Config{
-		App: cfg.AppID, Feeds: a.plan.Feeds, Client: p.client, Topics: p.topics, Hurry: p.meter.Hurry, Poller: p.poller, Monitor: a.monitor,
-		CheckTopics: p.watcher.CheckNow, Registry: cfg.SchemaRegistry, Stores: p.disk,
-		BufferBytes: p.budget.Produce(cfg.Workers + len(a.plan.Feeds)),
-		Codec:       cfg.codec(), CommitInterval: cfg.CommitInterval, Now: cfg.tuning().Now, Stdin: cmp.Or[io.Reader](cfg.Stdin, os.Stdin),
+		Base: p.Base, Feeds: a.plan.Feeds, Hurry: p.meter.Hurry, Stores: p.disk, BufferBytes: p.budget.Produce(cfg.Workers + len(a.plan.Feeds)),
+		Registry: cfg.SchemaRegistry, CommitInterval: cfg.CommitInterval, Stdin: cmp.Or[io.Reader](cfg.Stdin, os.Stdin),
 	})
 	p.closers = append(p.closers, p.sources.Close)
 	p.meter.Fed = p.sources.Fed
@@ -317,11 +328,10 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	// Never read records from aborted transactions.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	engine := a.workerConfig(ctx, p)
-	damages, stopWatching := unreadable.Watch(unreadable.Config{App: cfg.AppID, Client: p.client, Monitor: m, Creator: p.creator, Now: cfg.tuning().Now})
+	damages, stopWatching := unreadable.Watch(p.Base)
 	p.atEnd(stopWatching)
 	globals, err := openGlobalTables(ctx, globalConfig{
-		Topics: a.plan.Globals, Declared: a.plan.Declared, Recoder: a.plan.Recoder, Backend: p.memory, Client: p.client,
-		Fetcher: p.client.NewFetcher(committed), Monitor: m, Damages: damages,
+		Base: p.Base, Plan: a.plan, Backend: p.memory, Fetcher: p.Client.NewFetcher(committed), Damages: damages,
 	})
 	if err != nil {
 		return err
@@ -334,7 +344,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	}
 	p.atEnd(p.member.Close)
 	p.standbys = standby.New(standby.Config{
-		Worker: engine, Client: p.client, Fetcher: p.client.NewFetcher(committed), Damages: damages, Monitor: m,
+		Base: p.Base, Worker: engine, Fetcher: p.Client.NewFetcher(committed), Damages: damages,
 		Rejoin: p.member.Group.Rejoin, AcceptableLag: cfg.tuning().AcceptableLag, IsHalted: p.guard.IsHalted,
 	})
 	p.atEnd(p.standbys.Close)
@@ -344,28 +354,25 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	committed.AwaitTopics = true
 	committed.Moved = m.Lost
 	committed.TotalBytes = p.budget.Fetch()
-	fetcher := p.client.NewFetcher(committed)
+	fetcher := p.Client.NewFetcher(committed)
 	p.atEnd(fetcher.Close)
 	m.Seen = fetcher.Seen
 	p.sinks, err = sinks.Open(sinks.Config{
-		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m, Tasks: p.member.Tasks,
-		TopicIDs: p.topicIDs, IsRenewed: p.startup.IsRenewed, Restore: p.startup.Restore,
-		Tracer: plan.OpenTracer(cfg.Tracer), Snapshot: p.poller.Try, Drain: cfg.Drain,
-		Codec: cfg.codec(), Now: cfg.tuning().Now, StopTimeout: cfg.tuning().StopTimeout, AcceptLostRecords: cfg.AcceptLostRecords, Damages: damages,
+		Base: p.Base, Plan: p.Topics.Plan(), Fetcher: fetcher, Damages: damages, Group: p.member.Group, Tasks: p.member.Tasks,
+		StopTimeout: cfg.tuning().StopTimeout, Tracer: plan.OpenTracer(cfg.Tracer),
 	})
 	p.closers = append(p.closers, p.sinks.Close)
 	if err != nil {
 		return err
 	}
-	p.included = included.New(cfg.AppID, p.topics.Manifest().Flow(), p.poller.Ends)
+	p.included = included.New(cfg.AppID, p.Topics.Manifest().Flow(), p.Poller.Ends)
 	p.atEnd(p.included.Close)
-	p.includedBySuccessor = included.NewRemote(p.client, cfg.AppID)
+	p.includedBySuccessor = included.NewRemote(p.Client, cfg.AppID)
 	p.atEnd(p.includedBySuccessor.Close)
 	p.queries, err = query.Start(query.Config{
-		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: m, Port: cfg.queryPort(), Included: p.included,
+		Base: p.Base, Plan: p.Topics.Plan(), Port: cfg.queryPort(), Included: p.included, Health: a.Health, CopyOf: p.guard.CopyOf,
 		SecuredCluster: cfg.TLS != nil || cfg.SASL != nil, Rebuild: a.rebuildQueries, Process: p.member.Process, Listener: cfg.tuning().QueryListener,
-		Startup: p.startup, Health: a.Health, CopyOf: p.guard.CopyOf,
-		Lifecycle: p.deployer.Lifecycle(), Program: p.deployer.Program(), Entrance: a.entrance,
+		Entrance: a.entrance,
 	})
 	if err != nil {
 		return err
@@ -374,9 +381,8 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	engine.Listeners = p.queries.Listeners()
 
 	shared := &runner.Config{
-		Worker: engine, Client: p.client, Fetcher: fetcher, Group: p.member.Group, Topics: p.topics, Monitor: m,
-		Startup: p.startup, Fingerprints: p.fingerprints, IDs: p.topicIDs,
-		Codec: cfg.codec(), StopTimeout: cfg.tuning().StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
+		Base: p.Base, Worker: engine, Fetcher: fetcher, Group: p.member.Group, Fingerprints: p.fingerprints,
+		StopTimeout: cfg.tuning().StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
 		Keys: keys.Watches(a.plan, m.FoundPartitioner, m.FoundSplitKeys), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
 	}
 	if a.follower != nil {
@@ -392,7 +398,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 		p.atEnd(r.Close)
 		p.runners = append(p.runners, r)
 	}
-	p.watcher.Checked = func(found map[string]*client.Topic, recreated []*client.Topic) {
+	p.Watcher.Checked = func(found map[string]*client.Topic, recreated []*client.Topic) {
 		globals.TopicsChecked(found)
 		for _, r := range p.runners {
 			r.TopicsChecked(found, recreated)
@@ -422,11 +428,12 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 		cut = a.follower.Cut
 	}
 	return &worker.Config{
-		App: cfg.AppID, Plan: p.topics.Plan(), ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
+		App: cfg.AppID, Plan: p.Topics.Plan(), ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
-		Now: cfg.tuning().Now, Pause: pause.For, Topics: workerTopics{&p.topicParts}, Observer: m, Failpoint: a.failpoint,
-		Hurry: p.meter.Hurry, FromReset: p.startup.FromReset, Announce: p.announce, HasCaughtUp: p.hasCaughtUp,
-		Drain: cfg.Drain, Targets: p.currentTargets, Cut: cut, Deployment: p.startup.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
+		Now: cfg.tuning().Now, Pause: pause.For, Topics: workerTopics{p.Topics, p.Startup, p.meter, p.positions, p.purger},
+		Observer: m, Failpoint: a.failpoint,
+		Hurry: p.meter.Hurry, FromReset: p.Startup.FromReset, Announce: p.announce, HasCaughtUp: p.hasCaughtUp,
+		Drain: cfg.Drain, Targets: p.currentTargets, Cut: cut, Deployment: p.Startup.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning().DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),
 		CacheBytes:       func() int { return p.budget.Cache(a.plan, m.Owned()) },
@@ -435,9 +442,9 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 		Alignment:        &worker.Alignment{Lead: alignmentLead},
 		Sparing:          task.DefaultSparing,
 		Holds:            p.positions.Holds,
-		EachInherited:    p.lineages.EachInherited,
+		EachInherited:    p.Lineages.EachInherited,
 		Provenance:       p.fingerprints.Provenance,
-		OverlapOffsets:   a.overlapsOffsets(ctx, p.client),
+		OverlapOffsets:   a.overlapsOffsets(ctx, p.Client),
 		Backend: func(spec state.Spec) state.Backend {
 			if spec.Kind == state.Events {
 				return p.copies
@@ -453,12 +460,10 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 func (a *App) memberConfig(p *process) member.Config {
 	cfg := &a.cfg
 	return member.Config{
-		App: cfg.AppID, Plan: p.topics.Plan(), Client: p.client, Topics: p.topics, Monitor: a.monitor, Disk: p.disk, FormerTimeout: a.formerTimeout,
-		TopicIDs: p.topicIDs, Watcher: p.watcher, Settle: p.guard.Settle,
+		Base: p.Base, Plan: p.Topics.Plan(), Disk: p.disk, FormerTimeout: a.formerTimeout, Settle: p.guard.Settle,
 		Goal:       assign.Goal{Standbys: cfg.StandbyReplicas, AcceptableLag: uint64(cfg.tuning().AcceptableLag), WarmUps: cfg.tuning().WarmUps},
 		InstanceID: cfg.InstanceID, StateDir: cfg.StateDir, LivenessListen: cfg.LivenessListen, Workers: cfg.Workers,
 		SessionTimeout: cfg.SessionTimeout, TransactionTimeout: cfg.TransactionTimeout, ExactlyOnce: cfg.Guarantee == ExactlyOnce,
-		Lifecycle: p.deployer.Lifecycle(), Program: p.deployer.Program(), NeedsHandover: p.deployer.NeedsHandover,
 		BeforeTasks: func(ctx context.Context) error { return a.prepareSchemas(ctx, false) },
 	}
 }
@@ -466,7 +471,7 @@ func (a *App) memberConfig(p *process) member.Config {
 // whenSettled returns a function that waits for the app's topics to exist, and then calls run.
 func (p *process) whenSettled(run func(context.Context)) func(context.Context) {
 	return func(ctx context.Context) {
-		if p.startup.AwaitSettled(ctx) {
+		if p.Startup.AwaitSettled(ctx) {
 			run(ctx)
 		}
 	}
@@ -556,5 +561,5 @@ func (p *process) tidy(ctx context.Context) {
 // isAdmitted reports whether the process may run tasks. If not, the next generation may replace or enlarge its topics.
 func (p *process) isAdmitted() bool {
 	view, _ := p.member.View()
-	return view.Census.Admits(p.deployer.Program())
+	return view.Census.Admits(p.Deployer.Program())
 }

@@ -39,19 +39,19 @@ type rebuildRun struct {
 
 // prepareRebuild sets p.rebuild if the deploy needs a rebuild.
 func (a *App) prepareRebuild(ctx context.Context, p *process) error {
-	pending := p.deployer.Checker().PendingRebuild()
+	pending := p.Deployer.Checker().PendingRebuild()
 	if pending == nil {
 		return nil
 	}
-	serving, err := p.deployer.Checker().ServingManifest()
+	serving, err := p.Deployer.Checker().ServingManifest()
 	if err != nil {
 		return err
 	}
-	pruned := cut.Plan(a.plan, a.cfg.AppID, pending, p.topics.Layout().Partitions)
+	pruned := cut.Plan(a.plan, a.cfg.AppID, pending, p.Topics.Layout().Partitions)
 	follower := rebuild.New(rebuild.Config{
-		Client: p.client, Lifecycle: p.deployer.Lifecycle(), Serving: serving, Rebuild: pending, Plan: pruned, IdleTimeout: a.cfg.IdleTimeout,
+		Client: p.Client, Lifecycle: p.Deployer.Lifecycle(), Serving: serving, Rebuild: pending, Plan: pruned, IdleTimeout: a.cfg.IdleTimeout,
 	})
-	earlier, err := rebuild.List(ctx, p.client, a.cfg.AppID)
+	earlier, err := rebuild.List(ctx, p.Client, a.cfg.AppID)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		Follower: follower, Log: r.log, Stores: pending.Subjects(), Patience: a.handoverPatience(), CommitInterval: a.cfg.CommitInterval,
 		Wake: r.wake, IsRunning: func() bool { return app.State() == Running }, IsLoading: app.preload.IsLoading,
 		Publish: func(s *rebuild.Standing) {
-			s.Report.Changes = p.deployer.Checker().RebuildSummary()
+			s.Report.Changes = p.Deployer.Checker().RebuildSummary()
 			app.rebuildStanding.Store(s)
 		},
 	})
@@ -127,7 +127,7 @@ func (a *App) runRebuild(ctx context.Context, p *process) {
 			return
 		}
 	}
-	if !p.startup.AwaitSettled(ctx) {
+	if !p.Startup.AwaitSettled(ctx) {
 		return
 	}
 	for wait := rebuild.PollInterval; ; wait *= 2 {
@@ -144,12 +144,12 @@ func (a *App) runRebuild(ctx context.Context, p *process) {
 
 func (a *App) removeRebuilds(ctx context.Context, p *process) error {
 	var failed []error
-	ids := p.deployer.Checker().AdoptedRebuilds()
+	ids := p.Deployer.Checker().AdoptedRebuilds()
 	if p.rebuild != nil {
 		ids = append(ids, p.rebuild.earlier...)
 	}
 	for _, id := range ids {
-		failed = append(failed, rebuild.Remove(ctx, p.client, a.cfg.AppID, id))
+		failed = append(failed, rebuild.Remove(ctx, p.Client, a.cfg.AppID, id))
 	}
 	if a.cfg.StateDir != "" {
 		failed = append(failed, os.RemoveAll(filepath.Join(a.cfg.StateDir, rebuildDirectory)))
@@ -161,7 +161,7 @@ func (a *App) removeRebuilds(ctx context.Context, p *process) error {
 func (p *process) runSources(ctx context.Context) {
 	if r := p.rebuild; r != nil {
 		stop := start(func(ctx context.Context) { r.app.preload.Run(ctx, r.hasFirstTask) })
-		p.startup.AwaitSettled(ctx)
+		p.Startup.AwaitSettled(ctx)
 		stop()
 	}
 	p.whenSettled(p.sources.Run)(ctx)
@@ -174,7 +174,7 @@ func (r *rebuildRun) hasFirstTask() bool {
 // runningRebuild returns the App that is rebuilding this one's stores, or nil.
 func (a *App) runningRebuild() *App {
 	p := a.process.Load()
-	if p == nil || p.rebuild == nil || p.startup.IsSettled() {
+	if p == nil || p.rebuild == nil || p.Startup.IsSettled() {
 		return nil
 	}
 	return p.rebuild.app
@@ -201,7 +201,7 @@ func (a *App) rebuildQueries(store string) *query.Service {
 func (r *rebuildRun) awaitChangelogs(ctx context.Context) bool {
 	const interval = 20 * time.Millisecond
 	for !r.supervisor.HasCaughtUp() {
-		if p := r.app.process.Load(); p != nil && p.startup.IsSettled() {
+		if p := r.app.process.Load(); p != nil && p.Startup.IsSettled() {
 			break
 		}
 		if !pause.For(ctx, interval) {

@@ -21,9 +21,9 @@ func (a *App) prepareDeploy(ctx context.Context, p *process) (err error) {
 		}
 	}
 	if p.rescale == nil {
-		return p.deployer.Prepare(ctx)
+		return p.Deployer.Prepare(ctx)
 	}
-	return p.deployer.PrepareRescale(ctx, p.rescale.Manifest(), p.rescale.Partitions())
+	return p.Deployer.PrepareRescale(ctx, p.rescale.Manifest(), p.rescale.Partitions())
 }
 
 // proposeRescale returns nil if there is nothing to rescale.
@@ -42,7 +42,7 @@ func (a *App) proposeRescale(ctx context.Context, p *process) (*rescale.Candidat
 		if !errors.Is(err, transition.ErrConflict) {
 			return candidate, err
 		}
-		if err := a.finishBeforeStart(ctx, p.client); err != nil { // another process may have just committed this rescale
+		if err := a.finishBeforeStart(ctx, p.Client); err != nil { // another process may have just committed this rescale
 			return nil, err
 		}
 	}

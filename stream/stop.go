@@ -25,7 +25,7 @@ const stopDrainInterval = 50 * time.Millisecond
 // drainAtStop takes part in a handover, or finishes the records in flight if this is the app's last process. It returns
 // an error only if the app fails meanwhile.
 func (a *App) drainAtStop(p *process) error {
-	if !p.startup.IsSettled() || a.cfg.Drain || p.guard.IsHalted() {
+	if !p.Startup.IsSettled() || a.cfg.Drain || p.guard.IsHalted() {
 		return nil
 	}
 	ctx, giveUp := context.WithTimeout(context.Background(), a.cfg.tuning().StopTimeout)
@@ -63,7 +63,7 @@ type stopDrain struct {
 // run drains until this process has nothing left to finish. It may leave the workers paused.
 func (d *stopDrain) run(ctx context.Context) error {
 	p := d.process
-	if !p.handover.BeforeStop(ctx) || len(p.topics.Manifest().DrainablePlaces()) == 0 {
+	if !p.handover.BeforeStop(ctx) || len(p.Topics.Manifest().DrainablePlaces()) == 0 {
 		return nil
 	}
 	ctx, giveUp := context.WithTimeout(ctx, d.app.cfg.tuning().StopTimeout/2)
@@ -74,7 +74,7 @@ func (d *stopDrain) run(ctx context.Context) error {
 	if err != nil || !isLast {
 		return err
 	}
-	sinks := p.topics.Manifest().SinkTopics()
+	sinks := p.Topics.Manifest().SinkTopics()
 	needsTasks := func(place deploy.Place) bool { return !slices.Contains(sinks, place.Topic) }
 	for !d.app.isPaused() {
 		if err := d.measure(ctx); err != nil || len(d.inFlight.Places) == 0 {
@@ -82,7 +82,7 @@ func (d *stopDrain) run(ctx context.Context) error {
 		}
 		// Drain only once this process owns all tasks. If another process has just left, its tasks will arrive with the next
 		// assignment.
-		if len(p.member.Tasks()) == len(p.topics.Layout().Tasks) {
+		if len(p.member.Tasks()) == len(p.Topics.Layout().Tasks) {
 			if !slices.ContainsFunc(d.inFlight.Places, needsTasks) {
 				return nil // only sink records remain, and the normal shutdown delivers those
 			}
@@ -102,7 +102,7 @@ func (d *stopDrain) measure(ctx context.Context) error {
 	if err := awaitWorkers(ctx, d.process.restWorkers); err != nil {
 		return err
 	}
-	inFlight, err := d.process.drain.InFlight(ctx, d.process.topics.Manifest().DrainablePlaces())
+	inFlight, err := d.process.drain.InFlight(ctx, d.process.Topics.Manifest().DrainablePlaces())
 	if err != nil {
 		return err
 	}

@@ -349,7 +349,7 @@ func (q *Service) attempt(ctx context.Context, req Request) (Page, error) {
 	if q.IsSuperseded() {
 		return q.askSuccessor(ctx, req)
 	}
-	req.Program = q.cfg.Program
+	req.Program = q.cfg.Deployer.Program()
 	if err := q.arrive(ctx, &req); err != nil {
 		return Page{}, err
 	}

@@ -21,13 +21,10 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/entity/replies"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
-	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/internal/query/included"
-	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -62,13 +59,9 @@ var queryReasons = []struct {
 
 // Config configures a [Service].
 type Config struct {
-	App     string
-	Plan    *plan.Physical
-	Client  *client.Client
-	Topics  *topics.Set
-	Startup *startup.Result
-	Monitor *monitor.Monitor
-	Port    Port
+	wiring.Base
+	Plan *plan.Physical
+	Port Port
 	// Listener replaces the port's socket, unless it is nil.
 	Listener net.Listener
 	// Included lets a query wait until the stores reflect a given input position.
@@ -80,9 +73,6 @@ type Config struct {
 	// Process returns the id of this process, and Health its complete health.
 	Process func() string
 	Health  func() report.Health
-	// Lifecycle has the app's record, and Program is this program's ID in it.
-	Lifecycle transition.Log
-	Program   string
 	// Entrance returns an error while the process can't take forwarded requests. It is nil if the process never can.
 	Entrance func() (Entrance, error)
 	// CopyOf is [rescue.Guard.CopyOf].
@@ -255,7 +245,7 @@ func (q *Service) forPeer(ctx context.Context, req Request) (Page, error) {
 	switch {
 	case req.App != q.cfg.App: // the owner may have died, and its address was reused
 		return Page{}, fmt.Errorf("%w: the address belongs to app %q, not to app %q", errUnreachable, q.cfg.App, req.App)
-	case req.Program != "" && req.Program != q.cfg.Program:
+	case req.Program != "" && req.Program != q.cfg.Deployer.Program():
 		return Page{}, errOtherVersion
 	case !exists, req.Identity != "" && req.Identity != store.identity:
 		return Page{}, fmt.Errorf("%w: store %q will be available after the cutover", errOtherVersion, req.Store)

@@ -45,7 +45,7 @@ func (q *Service) currentSuccessor(ctx context.Context) (*successor, error) {
 	if known := q.successor.Load(); known != nil && known.revision >= q.currentTenure().census.Revision {
 		return known, nil
 	}
-	record, err := q.cfg.Lifecycle.Read(ctx)
+	record, err := q.cfg.Deployer.Lifecycle().Read(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func (q *Service) SetCensus(census transition.Census) {
 	q.directory.expire()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	isServing := census.Program == q.cfg.Program
+	isServing := census.Program == q.cfg.Deployer.Program()
 	close(q.tenure.outdated)
 	q.tenure = tenure{
 		census:       census,

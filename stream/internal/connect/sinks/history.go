@@ -45,7 +45,7 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	restore := w.cfg.Restore()
+	restore := w.cfg.Startup.Restore()
 	convergence, mayBeAhead := restore.Sinks[w.partition.Topic]
 	followsRestore := mayBeAhead && w.metadata.RestoredTo != checkpoint.SumOf(restore.Cluster)
 	if followsRestore && convergence == deploy.Swept && w.Target.Sweep != nil {
@@ -166,7 +166,7 @@ func (w *writer) checkOthers(ctx context.Context, followsRestore bool) error {
 			lost.From = position
 		}
 	}
-	isSuccessor := w.metadata.Limit == 0 && (w.replaced || w.cfg.IsRenewed(w.partition.Topic))
+	isSuccessor := w.metadata.Limit == 0 && (w.replaced || w.cfg.Startup.IsRenewed(w.partition.Topic))
 	if err == nil && others > w.metadata.Others && !isSuccessor && !followsRestore {
 		err = w.accept(lost, "the target has received records from this sink that the cluster knows nothing about: "+
 			"it is another cluster, or was restored from a backup that predates the sink or a reset, "+

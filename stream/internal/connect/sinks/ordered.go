@@ -48,14 +48,14 @@ func (s *server) stages() [][]string { return append(slices.Clip(s.upstream), s.
 
 func (s *server) readView(ctx context.Context) (*view, error) {
 	topics := slices.Concat(s.stages()...)
-	snapshot, err := s.cfg.Snapshot(ctx, plantopic.Query{Ends: topics})
+	snapshot, err := s.cfg.Poller.Try(ctx, plantopic.Query{Ends: topics})
 	if err != nil {
 		return nil, err
 	}
 	if i := slices.IndexFunc(topics, snapshot.Offline); i >= 0 {
 		return nil, fmt.Errorf("topic %q has a partition without a leader", topics[i])
 	}
-	if s.cfg.Drain { // a drain leaves some input unread, so don't wait for it
+	if s.cfg.OnlyDrains { // a drain leaves some input unread, so don't wait for it
 		snapshot, _ = snapshot.Draining(s.cfg.Plan, s.cfg.App)
 	}
 	var partitions []client.Partition

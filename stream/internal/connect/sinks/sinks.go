@@ -17,16 +17,11 @@ import (
 
 	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/engine/progress"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/process/unreadable"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -41,30 +36,16 @@ const (
 
 // Config configures [Sinks].
 type Config struct {
-	App      string
-	Plan     *plan.Physical
-	Client   *client.Client
-	Fetcher  *client.Fetcher
-	Damages  *unreadable.Damages
-	Group    *client.Group
-	Topics   *topics.Set
-	TopicIDs *topics.IDs
-	Monitor  *monitor.Monitor
-	// IsRenewed reports whether a sink's topic has replaced an earlier one on purpose.
-	IsRenewed func(topic string) bool
-	// Restore describes the restored cluster on which the app has continued, if any.
-	Restore func() deploy.Restore
+	wiring.Base
+	Plan    *plan.Physical
+	Fetcher *client.Fetcher
+	Damages *unreadable.Damages
+	Group   *client.Group
 	// Tasks returns the tasks of this process.
 	Tasks func() assign.Placement
-	// Snapshot reads the app's progress.
-	Snapshot func(context.Context, plantopic.Query) (*progress.Snapshot, error)
 	// These come from stream.Config.
-	Codec             record.Codec
-	Now               func() time.Time
-	StopTimeout       time.Duration
-	AcceptLostRecords bool
-	Drain             bool
-	Tracer            plan.Tracer
+	StopTimeout time.Duration
+	Tracer      plan.Tracer
 }
 
 // Sinks runs the sinks of a process. Health is safe for concurrent use.

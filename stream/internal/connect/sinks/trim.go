@@ -55,7 +55,7 @@ func (w *writer) trimToNote(ctx context.Context, now time.Time) error {
 // deleteBefore deletes the records before an offset. The request identifies the topic only by name, so deleteBefore first
 // checks that it hasn't been recreated.
 func (w *writer) deleteBefore(ctx context.Context, offset int64) error {
-	current, err := w.cfg.TopicIDs.ID(ctx, w.id.Topic)
+	current, err := w.cfg.IDs.ID(ctx, w.id.Topic)
 	if err != nil || current.Topic != w.topic {
 		return err
 	}

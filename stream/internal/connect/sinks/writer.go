@@ -187,7 +187,7 @@ func (w *writer) follow(ctx context.Context) error {
 func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 	w.opened = false
 	name := w.partition.Topic
-	current, err := w.cfg.TopicIDs.ID(ctx, name)
+	current, err := w.cfg.IDs.ID(ctx, name)
 	if err != nil {
 		return topic, err
 	}

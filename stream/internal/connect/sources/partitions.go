@@ -56,7 +56,7 @@ func (f *feed) matchPartitions(ctx context.Context) error {
 			return fmt.Errorf("the input now has %d partitions: %w: run `leat topic add-partitions %s --total %[1]d`", want, err, f.Topic)
 		}
 	}
-	f.cfg.CheckTopics()
+	f.cfg.Watcher.CheckNow()
 	for began := time.Now(); !isRead(); {
 		if !pause.For(ctx, pollInterval) {
 			return ctx.Err()

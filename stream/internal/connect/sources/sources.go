@@ -16,14 +16,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
-	"github.com/leatlog/leat/stream/internal/process/poller"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/source"
@@ -38,24 +34,16 @@ const (
 
 // Config configures [Sources].
 type Config struct {
-	App     string
-	Feeds   []plan.Feed
-	Client  *client.Client
-	Topics  *topics.Set
-	Poller  *poller.Poller
-	Monitor *monitor.Monitor
+	wiring.Base
+	Feeds []plan.Feed
 	// Stores holds the indexes of the tables' rows.
 	Stores state.Backend
 	// Hurry requests an early measurement of the app's progress.
 	Hurry func()
-	// CheckTopics makes the app look for added partitions at once.
-	CheckTopics func()
 	// BufferBytes limits each source's unacknowledged records.
 	BufferBytes int
 	// These come from stream.Config.
-	Codec          record.Codec
 	CommitInterval time.Duration
-	Now            func() time.Time
 	Stdin          io.Reader
 	Registry       *serde.Registry
 }

@@ -98,5 +98,5 @@ func (m *Member) mayBeInherited(told assign.Told) bool {
 	isFirst := !m.wasTold
 	m.wasTold = true
 	isDeploying := told.Census.Prepared > 0 || told.Census.IsChanging()
-	return told.Program != m.cfg.Program || (isFirst && m.cfg.InstanceID != "" && isDeploying)
+	return told.Program != m.cfg.Deployer.Program() || (isFirst && m.cfg.InstanceID != "" && isDeploying)
 }

@@ -31,7 +31,7 @@ func (m *Member) lead(ctx context.Context, joined []client.Member) (_ []client.A
 	}
 	admitted := assign.Admitted(census, members)
 	outline := assign.LargestOutline(admitted)
-	if census.Admits(m.cfg.Program) {
+	if census.Admits(m.cfg.Deployer.Program()) {
 		soon, cancel := context.WithTimeout(ctx, endsTimeout) // keep this short, because the whole group is waiting
 		defer cancel()
 		if _, err := m.cfg.Watcher.Refresh(soon); err != nil {
@@ -62,20 +62,20 @@ func (m *Member) takeCensus(ctx context.Context, members []assign.Member) (trans
 	for _, other := range members {
 		standings = append(standings, other.Standing())
 	}
-	r, err := m.cfg.Lifecycle.Read(ctx)
+	r, err := m.cfg.Deployer.Lifecycle().Read(ctx)
 	if err != nil {
 		return transition.Census{}, err
 	}
 	census := transition.TakeCensus(r, standings)
-	canBegin := r.IsVacant() && census.IsIdle && !m.cfg.NeedsHandover()
-	if !canBegin && !census.Admits(m.cfg.Program) {
+	canBegin := r.IsVacant() && census.IsIdle && !m.cfg.Deployer.NeedsHandover()
+	if !canBegin && !census.Admits(m.cfg.Deployer.Program()) {
 		return census, nil
 	}
 	willHaveTasks := census.IsIdle // otherwise, processes with other functions may keep all of them
 	if err := m.settle(ctx, willHaveTasks); err != nil && !errors.Is(err, transition.ErrConflict) {
 		return census, err
 	}
-	r, err = m.cfg.Lifecycle.Read(ctx)
+	r, err = m.cfg.Deployer.Lifecycle().Read(ctx)
 	return transition.TakeCensus(r, standings), err
 }
 

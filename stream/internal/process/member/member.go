@@ -24,12 +24,10 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/internal/process/runner"
 	"github.com/leatlog/leat/stream/internal/process/standby"
-	"github.com/leatlog/leat/stream/internal/topics"
-	"github.com/leatlog/leat/stream/internal/topics/topicwatch"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 )
 
 // MaxWorkers is the maximum number of workers of a process.
@@ -37,18 +35,8 @@ const MaxWorkers = 1024
 
 // Config configures a [Member].
 type Config struct {
-	App      string
-	Plan     *plan.Physical
-	Client   *client.Client
-	Topics   *topics.Set
-	TopicIDs *topics.IDs
-	Watcher  *topicwatch.Watcher
-	Monitor  *monitor.Monitor
-	// Lifecycle has the app's record, and Program is this program's ID in it.
-	Lifecycle transition.Log
-	Program   string
-	// NeedsHandover is startup.Deployer.NeedsHandover.
-	NeedsHandover func() bool
+	wiring.Base
+	Plan *plan.Physical
 	// Settle records the plan and creates the topics, see startup.Deployer.Settle.
 	Settle func(ctx context.Context, hasTasks, wasAway bool) error
 	// Disk holds the stores. If it has checkpoints for a task, the group leader prefers to assign that task to this

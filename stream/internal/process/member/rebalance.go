@@ -34,7 +34,7 @@ func (m *Member) held() (standbys []plan.TaskID, out []assign.Restored) {
 		if !followed && disk != nil {
 			for _, spec := range specs {
 				// Ignore the checkpoint if the changelog has been recreated since.
-				log := m.cfg.TopicIDs.LastID(plan.ChangelogTopic(m.cfg.App, spec))
+				log := m.cfg.IDs.LastID(plan.ChangelogTopic(m.cfg.App, spec))
 				if p, ok := disk.Held(id.String(), spec.Name); ok && !spec.InMemory && p.Log.Matches(log) {
 					sum += uint64(max(0, p.Offset))
 				}
@@ -85,7 +85,7 @@ func (m *Member) userData() []byte {
 	m.cfg.Monitor.SetAssigned(false)
 	self := assign.Member{
 		Capacity: m.cfg.Workers, Address: m.parts.Address, Liveness: m.endpoint(), Version: m.version(),
-		Program: m.cfg.Program, IsDraining: m.isDraining, Outline: m.outline(),
+		Program: m.cfg.Deployer.Program(), IsDraining: m.isDraining, Outline: m.outline(),
 	}
 	m.mu.Lock()
 	self.Process = m.process
@@ -118,7 +118,7 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 	if err != nil || m.mayBeInherited(told) {
 		return true, err
 	}
-	isAdmitted := told.Census.Admits(m.cfg.Program)
+	isAdmitted := told.Census.Admits(m.cfg.Deployer.Program())
 	if isAdmitted {
 		if err := m.settle(m.running, len(told.Tasks) > 0); errors.Is(err, transition.ErrConflict) {
 			return true, nil
@@ -126,7 +126,7 @@ func (m *Member) assigned(userData []byte) (rejoin bool, err error) {
 			return false, err
 		}
 		m.cfg.Monitor.SetWaitsForOthers(false)
-	} else if told.Census.Program != m.cfg.Program {
+	} else if told.Census.Program != m.cfg.Deployer.Program() {
 		m.wasAway.Store(true)
 	}
 	renamed, err := m.stopSharing(told.CopyOf)

@@ -6,14 +6,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 )
 
 // consumedTimeout limits one attempt to mark inputs as consumed, so that an unreachable cluster doesn't delay a stop for long.
@@ -21,11 +19,7 @@ const consumedTimeout = 5 * time.Second
 
 // Consumed collects the inputs for which this process has committed offsets. It is safe for concurrent use.
 type Consumed struct {
-	app     string
-	client  *client.Client
-	topics  *topics.Set
-	log     zerolog.Logger
-	now     func() time.Time
+	cfg     wiring.Base
 	changed chan struct{}
 
 	mu  sync.Mutex
@@ -33,16 +27,13 @@ type Consumed struct {
 }
 
 // NewConsumed returns a Consumed that knows no input yet.
-func NewConsumed(cfg Config) *Consumed {
-	return &Consumed{
-		app: cfg.App, client: cfg.Client, topics: cfg.Topics, log: cfg.Monitor.Log, now: cfg.Now,
-		changed: make(chan struct{}, 1), ids: map[string][16]byte{},
-	}
+func NewConsumed(cfg wiring.Base) *Consumed {
+	return &Consumed{cfg: cfg, changed: make(chan struct{}, 1), ids: map[string][16]byte{}}
 }
 
 // Committed records a commit by one of this process's tasks, and queues the input for [Consumed.Run].
 func (c *Consumed) Committed(p client.Partition, commit checkpoint.Commit) {
-	if commit.Offset > 0 && !c.topics.Internal(p.Topic) {
+	if commit.Offset > 0 && !c.cfg.Topics.Internal(p.Topic) {
 		c.add(p.Topic, commit.Checkpoint.TopicID)
 	}
 }
@@ -76,7 +67,8 @@ func (c *Consumed) Run(ctx context.Context) {
 		wake.Await(ctx, c.changed)
 	}
 	if err := c.markNewlyConsumed(context.WithoutCancel(ctx), marked); err != nil {
-		c.log.Warn().Err(err).Msg("writing to the plan topic failed, so the next start may not notice if the app's offsets have expired")
+		c.cfg.Monitor.Log.Warn().Err(err).
+			Msg("writing to the plan topic failed, so the next start may not notice if the app's offsets have expired")
 	}
 }
 
@@ -88,7 +80,7 @@ func (c *Consumed) markNewlyConsumed(ctx context.Context, marked map[string][16]
 		if previous, known := marked[topic]; known && previous == id {
 			continue
 		}
-		if err := plantopic.MarkConsumed(ctx, c.client, c.app, topic, id, c.now()); err != nil {
+		if err := plantopic.MarkConsumed(ctx, c.cfg.Client, c.cfg.App, topic, id, c.cfg.Now()); err != nil {
 			return err
 		}
 		marked[topic] = id

@@ -3,28 +3,25 @@ package positions
 import (
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 )
 
 // Fingerprints holds fingerprints of recently fetched input records. Each commit stores one, so that a later start can
 // verify that the offset still refers to the same data. Fingerprints is safe for concurrent use.
 type Fingerprints struct {
-	topics *topics.Set
-	ids    *topics.IDs
-	now    func() time.Time
+	cfg wiring.Base
 
 	mu sync.Mutex
 	of map[client.Partition]*input // only the partitions whose position a Finder has checked
 }
 
 // NewFingerprints returns a Fingerprints that tracks no partition yet.
-func NewFingerprints(cfg Config) *Fingerprints {
-	return &Fingerprints{topics: cfg.Topics, ids: cfg.IDs, now: cfg.Now, of: map[client.Partition]*input{}}
+func NewFingerprints(cfg wiring.Base) *Fingerprints {
+	return &Fingerprints{cfg: cfg, of: map[client.Partition]*input{}}
 }
 
 // resume starts a partition over from the provenance of its last commit.
@@ -43,7 +40,7 @@ type input struct {
 
 // Fetched fingerprints the first and last of the records that a task is about to process.
 func (f *Fingerprints) Fetched(p client.Partition, records []plan.Record) {
-	if len(records) == 0 || f.topics.Internal(p.Topic) {
+	if len(records) == 0 || f.cfg.Topics.Internal(p.Topic) {
 		return
 	}
 	const most = 64
@@ -69,8 +66,8 @@ func (f *Fingerprints) Provenance(p client.Partition, offset int64) checkpoint.P
 		in.fetched = slices.Delete(in.fetched, 0, n)
 		from = in.provenance
 		from.Offset = &offset
-		from.At = f.now().Unix()
+		from.At = f.cfg.Now().Unix()
 	}
-	from.Cluster = checkpoint.SumOf(f.ids.Cluster())
+	from.Cluster = checkpoint.SumOf(f.cfg.IDs.Cluster())
 	return from
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
@@ -22,39 +21,18 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/stream/internal/lifecycle/rebuild"
-	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/process/coalesce"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
-
-// Config describes the app whose positions are tracked.
-type Config struct {
-	App      string
-	Client   *client.Client
-	Monitor  *monitor.Monitor
-	Topics   *topics.Set
-	IDs      *topics.IDs
-	Lineages *catalog.Lineages
-	Startup  *startup.Result
-	// CheckOffsets is [startup.Checker.CheckOffsets], and TombstoneRetention is [topics.Creator.TombstoneRetention].
-	CheckOffsets       func(context.Context) error
-	TombstoneRetention func(ctx context.Context, topic string) (record.TombstoneRetention, error)
-	// Follower is nil unless the app is a rebuild.
-	Follower *rebuild.Follower
-	// These fields are copied from stream.Config.
-	Now               func() time.Time
-	AcceptLostRecords bool
-}
 
 // Finder looks up the offsets of inputs and changelogs for opening tasks and standbys. It is safe for concurrent use.
 // Tasks may use it only after [startup.Deployer.Settle].
 type Finder struct {
-	cfg          Config
+	cfg          wiring.Base
 	fingerprints *Fingerprints
-	// offsetChecks shares one run of Config.CheckOffsets among all waiting tasks.
+	// offsetChecks shares one run of [startup.Checker.CheckOffsets] among all waiting tasks.
 	offsetChecks interface { // an interface, because the generic type would slow down every user's build
 		Fresh(context.Context) (struct{}, error)
 		Close()
@@ -64,9 +42,11 @@ type Finder struct {
 }
 
 // NewFinder returns a Finder that tells fingerprints where each input resumes.
-func NewFinder(cfg Config, fingerprints *Fingerprints) *Finder {
+func NewFinder(cfg wiring.Base, fingerprints *Fingerprints) *Finder {
 	f := &Finder{cfg: cfg, fingerprints: fingerprints, lookups: make(chan struct{}, lookupsAtOnce)}
-	f.offsetChecks = coalesce.New(10*time.Millisecond, func(ctx context.Context) (struct{}, error) { return struct{}{}, cfg.CheckOffsets(ctx) })
+	f.offsetChecks = coalesce.New(10*time.Millisecond, func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, cfg.Deployer.Checker().CheckOffsets(ctx)
+	})
 	return f
 }
 
@@ -196,7 +176,7 @@ func (f *Finder) Bounds(ctx context.Context, p client.Partition) (b changelog.Bo
 		b.End, err = f.cfg.Client.ListOffset(ctx, p, client.LatestOffset)
 	}
 	if err == nil {
-		b.TombstoneRetention, err = f.cfg.TombstoneRetention(ctx, p.Topic)
+		b.TombstoneRetention, err = f.cfg.Creator.TombstoneRetention(ctx, p.Topic)
 	}
 	done()
 	if err != nil {

@@ -12,34 +12,13 @@ package progressmeter
 
 import (
 	"sync/atomic"
-	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
-	"github.com/leatlog/leat/stream/internal/lifecycle/rebuild"
-	"github.com/leatlog/leat/stream/internal/process/poller"
-	"github.com/leatlog/leat/stream/internal/topics"
-	"github.com/leatlog/leat/stream/internal/topics/topicwatch"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 )
-
-// Config configures a [Meter].
-type Config struct {
-	App     string
-	Client  *client.Client
-	Monitor *monitor.Monitor
-	Poller  *poller.Poller
-	Topics  *topics.Set
-	Watcher *topicwatch.Watcher
-	// Follower is nil unless the app is a rebuild.
-	Follower *rebuild.Follower
-	// These fields are copied from stream.Config.
-	Now               func() time.Time
-	ReplicationFactor int16
-	Drain             bool
-}
 
 // Meter connects the tasks to the goroutine that measures progress. It is safe for concurrent use. Only [Meter.Run]
 // asks the cluster and updates the progress, so the other methods never wait for a request.
@@ -47,7 +26,7 @@ type Meter struct {
 	// Fed returns a new map with the time up to which each source has committed its input. Set it before calling Run.
 	Fed func() map[string]int64
 
-	cfg        Config
+	cfg        wiring.Base
 	progress   []atomic.Value // a *plan.Progress for each sub-topology
 	signs      signs
 	announced  *announcements
@@ -58,7 +37,7 @@ type Meter struct {
 }
 
 // New returns a Meter. It does not ask the cluster yet.
-func New(cfg Config) *Meter {
+func New(cfg wiring.Base) *Meter {
 	return &Meter{
 		Fed:       func() map[string]int64 { return nil },
 		cfg:       cfg,
@@ -121,4 +100,4 @@ func (m *Meter) EndDrain() {
 	m.Hurry()
 }
 
-func (m *Meter) isDraining() bool { return m.cfg.Drain || m.drainBegun.Load() }
+func (m *Meter) isDraining() bool { return m.cfg.OnlyDrains || m.drainBegun.Load() }

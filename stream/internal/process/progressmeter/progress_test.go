@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/process/poller"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/internal/topics/topicwatch"
 )
@@ -35,7 +36,7 @@ func newMeter(t *testing.T, c *client.Client, log zerolog.Logger) *Meter {
 	t.Cleanup(reads.Close)
 	set := topics.NewSet(topics.Config{App: "app", Plan: &plan.Physical{}})
 	set.ReplaceLayout(&assign.Layout{})
-	return New(Config{App: "app", Client: c, Monitor: watcher, Poller: reads, Topics: set, Watcher: topicwatch.New(topicwatch.Config{}), Now: time.Now})
+	return New(wiring.Base{App: "app", Client: c, Monitor: watcher, Poller: reads, Topics: set, Watcher: topicwatch.New(topicwatch.Config{}), Now: time.Now})
 }
 
 // Kafka confirms a commit before it shows the offsets. If the commit moves only a watermark, no probe would ever notice it.

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/process/tail"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 )
 
 // The keys of the records in [plan.ProgressTopic].
@@ -38,7 +39,7 @@ const reportPartition = 0
 // reports exchanges progress reports through [plan.ProgressTopic], creating the topic if necessary. Only the latest
 // report matters, so it never queues, blocks or resends.
 type reports struct {
-	cfg *Config
+	cfg *wiring.Base
 	// signs and announced belong to the [Meter]. They receive what other processes send.
 	signs     *signs
 	announced *announcements

@@ -15,8 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/process/intake"
-	"github.com/leatlog/leat/stream/internal/process/positions"
-	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/internal/topics/keys"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -46,10 +44,7 @@ func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte,
 	} else if c.cfg.Topics.Internal(p.Topic) {
 		reset = client.ResetFail
 	}
-	f := &sourceFeed{
-		Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg.Worker, topics: c.cfg.Topics, fingerprints: c.cfg.Fingerprints,
-		partitions: c.cfg.Topics.Layout().Partitions[p.Topic],
-	}
+	f := &sourceFeed{Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg, partitions: c.cfg.Topics.Layout().Partitions[p.Topic]}
 	if s.Keyed && f.partitions > 1 {
 		f.keys = c.cfg.Keys[p.Topic]
 	}
@@ -65,18 +60,16 @@ func (c *cluster) FetchInherited(p client.Partition, topic [16]byte, from int64)
 // partitioner check observe the fetched records.
 type sourceFeed struct {
 	*intake.Feed
-	cfg          *worker.Config
-	topics       *topics.Set
-	fingerprints *positions.Fingerprints
-	keys         *keys.Watch // nil if the partitions of the keys do not matter
-	partitions   int32
+	cfg        *Config
+	keys       *keys.Watch // nil if the partitions of the keys do not matter
+	partitions int32
 }
 
 func (f *sourceFeed) Next() (*worker.Chunk, error) {
 	chunk, err := f.Feed.Next()
 	// For an external input, pass the error on. The worker will reopen its tasks, which reveals whether their committed
 	// offsets were rolled back too.
-	if outside, ok := errors.AsType[*client.OffsetError](err); ok && f.topics.Internal(f.Partition.Topic) {
+	if outside, ok := errors.AsType[*client.OffsetError](err); ok && f.cfg.Topics.Internal(f.Partition.Topic) {
 		lost := &report.LostRecordsError{Topic: f.Partition.Topic, Partition: f.Partition.Partition, From: outside.Offset, To: outside.Start}
 		if outside.Offset > outside.End {
 			lost.To = outside.End
@@ -84,7 +77,7 @@ func (f *sourceFeed) Next() (*worker.Chunk, error) {
 		return nil, worker.RefuseLoss(f.cfg.App, lost)
 	}
 	if chunk != nil {
-		f.fingerprints.Fetched(f.Partition, chunk.Records)
+		f.cfg.Fingerprints.Fetched(f.Partition, chunk.Records)
 	}
 	if chunk != nil && f.keys != nil {
 		f.keys.Sample(f.cfg.Now(), f.Partition.Partition, f.partitions, chunk.Records)

@@ -14,36 +14,28 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
-	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/process/callslots"
 	"github.com/leatlog/leat/stream/internal/process/positions"
 	"github.com/leatlog/leat/stream/internal/process/unreadable"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/internal/topics/keys"
 )
 
 // Config is what the runners of a process share.
 type Config struct {
+	wiring.Base
 	Worker  *worker.Config
-	Client  *client.Client
 	Fetcher *client.Fetcher
 	Damages *unreadable.Damages
 	Group   *client.Group
-	Topics  *topics.Set
-	IDs     *topics.IDs
-	Startup *startup.Result
-	Monitor *monitor.Monitor
 	// Fingerprints observes the fetched records.
 	Fingerprints *positions.Fingerprints
 	// Keys checks the partitioners of source topics, see [keys.Watches].
-	Keys  map[string]*keys.Watch
-	Codec record.Codec
+	Keys map[string]*keys.Watch
 	// ProduceBytes is the size of each worker's producer buffer.
 	ProduceBytes int
 	// StopTimeout limits the last commit, and the commit before tasks move.

@@ -22,8 +22,8 @@ import (
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/process/intake"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -36,13 +36,12 @@ const (
 
 // Config configures a [Set].
 type Config struct {
+	wiring.Base
 	// Worker opens the stores, in the same way as for a task.
 	Worker *worker.Config
-	Client *client.Client
 	// Fetcher is shared by all standbys. The Set closes it.
 	Fetcher *client.Fetcher
 	Damages intake.Judge
-	Monitor *monitor.Monitor
 	// Rejoin requests a rebalance. It is called when a warm-up standby is at most AcceptableLag offsets behind.
 	Rejoin        func()
 	AcceptableLag int64

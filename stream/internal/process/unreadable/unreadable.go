@@ -13,9 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/wake"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 )
 
 const (
@@ -27,20 +26,11 @@ const (
 	stallsTimeout = 3 * time.Second
 )
 
-// Config configures [Watch].
-type Config struct {
-	App     string
-	Client  *client.Client
-	Monitor *monitor.Monitor
-	Creator *topics.Creator
-	Now     func() time.Time
-}
-
 // Damages tracks the unreadable batches that are blocking a process's readers. It reports them, and checks whether an
 // administrator has allowed skipping them. It contacts the cluster only while a reader is blocked. It is safe for
 // concurrent use.
 type Damages struct {
-	cfg   Config
+	cfg   wiring.Base
 	found chan struct{}
 
 	mu      sync.Mutex
@@ -54,7 +44,7 @@ type Damages struct {
 }
 
 // Watch returns a [Damages] and starts its background goroutine. Call stop to end it.
-func Watch(cfg Config) (_ *Damages, stop func()) {
+func Watch(cfg wiring.Base) (_ *Damages, stop func()) {
 	d := &Damages{cfg: cfg, found: make(chan struct{}, 1), waiting: make(map[any]*client.UnreadableError)}
 	stop = background.Go(context.Background(), func(ctx context.Context) {
 		defer d.noteStalls(nil)
