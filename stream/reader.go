@@ -18,21 +18,16 @@ import (
 // ReadOption configures [Read]. See [Since], [OnlyNew] and [UntilEnd].
 type ReadOption func(*readOptions)
 
-type readOptions struct {
-	at       int64 // a timestamp, client.EarliestOffset or client.LatestOffset
-	untilEnd bool
-	// isEvents is set if the topic holds an entity's events.
-	isEvents bool
-}
+type readOptions struct{ tail tail.Options }
 
 // Since starts each partition at the first record whose timestamp is t or later.
-func Since(t time.Time) ReadOption { return func(o *readOptions) { o.at = max(0, t.UnixMilli()) } }
+func Since(t time.Time) ReadOption { return func(o *readOptions) { o.tail.At = max(0, t.UnixMilli()) } }
 
 // OnlyNew skips the records that already exist when iteration begins.
-func OnlyNew() ReadOption { return func(o *readOptions) { o.at = client.LatestOffset } }
+func OnlyNew() ReadOption { return func(o *readOptions) { o.tail.At = client.LatestOffset } }
 
 // UntilEnd stops after the records that existed when iteration began, instead of waiting for more.
-func UntilEnd() ReadOption { return func(o *readOptions) { o.untilEnd = true } }
+func UntilEnd() ReadOption { return func(o *readOptions) { o.tail.UntilEnd = true } }
 
 // Read iterates over a topic's committed records, without joining a consumer group. By default, it starts at the
 // oldest record and waits for new ones until ctx is done. Records are in order within each partition. An entity's
@@ -51,7 +46,7 @@ func UntilEnd() ReadOption { return func(o *readOptions) { o.untilEnd = true } }
 //
 // You may retain the yielded records. As with [NewWriter], config needs only the connection settings.
 func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, V], options ...ReadOption) iter.Seq2[*topology.Record[K, V], error] {
-	o := readOptions{at: client.EarliestOffset}
+	o := readOptions{tail.Options{At: client.EarliestOffset}}
 	for _, option := range options {
 		option(&o)
 	}
@@ -64,10 +59,10 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 		defer c.Close()
 		topic := topic.Using(config.SchemaRegistry)
 		o := o
-		o.isEvents = entityinfo.IsEventTopic(topic.Name, topic.Value.Name())
+		o.tail.InKeyOrder = entityinfo.IsEventTopic(topic.Name, topic.Value.Name())
 		waiting := outage.Log(config.Logger)
 		wrap := func(err error) error { return fmt.Errorf("stream: read topic %q: %w", topic.Name, err) }
-		err = readTopic(ctx, c, topic.Name, o, func(partition int32, records []plan.Record, err error) error {
+		err = tail.Read(ctx, c, topic.Name, o.tail, func(partition int32, records []plan.Record, err error) error {
 			if err != nil && !yield(nil, wrap(err)) {
 				return errEnough
 			}
@@ -92,7 +87,7 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 			return nil
 		})
 		failed := err != nil && err != errEnough
-		if failed && (ctx.Err() == nil || o.untilEnd) {
+		if failed && (ctx.Err() == nil || o.tail.UntilEnd) {
 			yield(nil, wrap(howToCreate(err, adviceIfMissing(topic, config.Bootstrap))))
 		}
 	}
@@ -100,22 +95,3 @@ func Read[K, V any](ctx context.Context, config Config, topic topology.Topic[K, 
 
 // errEnough signals that the caller has stopped iterating.
 var errEnough = errors.New("enough records")
-
-func readTopic(ctx context.Context, c *client.Client, topic string, o readOptions, take tail.TakeFunc) error {
-	open := tail.Open
-	if o.isEvents {
-		open = tail.OpenInKeyOrder
-	}
-	t, err := open(ctx, c, topic, o.at)
-	if err != nil {
-		return err
-	}
-	defer t.Close()
-	t.Take = take
-	for !o.untilEnd || !t.CaughtUp() {
-		if err := t.Next(ctx, o.untilEnd); err != nil {
-			return err
-		}
-	}
-	return nil
-}

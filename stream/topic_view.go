@@ -149,7 +149,7 @@ func (f *follower) close() {
 
 // load reads the topic from its beginning to its end.
 func (f *follower) load(ctx context.Context) error {
-	t, err := tail.Open(ctx, f.client, f.topic, client.EarliestOffset)
+	t, err := tail.Open(ctx, f.client, f.topic, tail.Options{At: client.EarliestOffset})
 	if err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (f *follower) load(ctx context.Context) error {
 		return f.apply(ctx, partition, records)
 	}
 	for !t.CaughtUp() {
-		if err := t.Next(ctx, false); err != nil {
+		if err := t.Next(ctx); err != nil {
 			return err
 		}
 	}
@@ -216,7 +216,7 @@ func (f *follower) apply(ctx context.Context, partition int32, records []plan.Re
 func (f *follower) follow(ctx context.Context) {
 	var wait time.Duration
 	for ctx.Err() == nil {
-		err := f.tail.Load().Next(ctx, false)
+		err := f.tail.Load().Next(ctx)
 		if err == nil {
 			wait = 0
 		}

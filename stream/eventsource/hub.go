@@ -100,13 +100,10 @@ func (h *hub[T]) read(run *hubRun) error {
 	if err == nil {
 		defer t.Close()
 		close(run.opened)
-		t.Take = func(_ int32, records []plan.Record, err error) error {
+		err = t.Follow(run.ctx, func(_ int32, records []plan.Record, err error) error {
 			h.take(records)
 			return err
-		}
-	}
-	for err == nil {
-		err = t.Next(run.ctx, false)
+		})
 	}
 	return fmt.Errorf("read topic %q: %w", h.topic, err)
 }
@@ -127,7 +124,7 @@ func (h *hub[T]) open(run *hubRun) (_ *tail.Tail, err error) {
 	}
 	for {
 		mayCreate := h.conn.app != nil && h.conn.app.State() == stream.Rebalancing
-		t, err := tail.OpenAtEnd(ctx, h.conn.kafka, h.topic, run.partitions)
+		t, err := tail.Open(ctx, h.conn.kafka, h.topic, tail.Options{At: client.LatestOffset, Only: run.partitions})
 		if !mayCreate || !errors.Is(err, client.ErrUnknownTopic) || !pause.For(ctx, topicPoll) {
 			return t, err
 		}

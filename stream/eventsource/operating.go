@@ -108,19 +108,13 @@ func (c *connection) readAll(ctx context.Context, topic string, each func(*plan.
 	if c.err != nil {
 		return c.err
 	}
-	t, err := tail.OpenInKeyOrder(ctx, c.kafka, topic, client.EarliestOffset)
-	if err == nil {
-		defer t.Close()
-		t.Take = func(_ int32, records []plan.Record, err error) error {
-			for i := 0; i < len(records) && err == nil; i++ {
-				err = each(&records[i])
-			}
-			return err
+	existing := tail.Options{At: client.EarliestOffset, UntilEnd: true, InKeyOrder: true}
+	err := tail.Read(ctx, c.kafka, topic, existing, func(_ int32, records []plan.Record, err error) error {
+		for i := 0; i < len(records) && err == nil; i++ {
+			err = each(&records[i])
 		}
-	}
-	for err == nil && !t.CaughtUp() {
-		err = t.Next(ctx, true)
-	}
+		return err
+	})
 	if err != nil {
 		return fmt.Errorf("eventsource: read topic %q: %w", topic, err)
 	}

@@ -128,21 +128,20 @@ func (r *reports) run(ctx context.Context) {
 // connect reads and writes the topic until one of the two fails.
 func (r *reports) connect(ctx context.Context) error {
 	topic := plantopic.DescribeProgress(r.cfg.App, r.cfg.ReplicationFactor)
-	var only []int32
+	options := tail.Options{At: client.LatestOffset}
 	if !r.leads {
-		only = []int32{reportPartition}
+		options.Only = []int32{reportPartition}
 	}
-	reader, err := tail.OpenAtEnd(ctx, r.cfg.Client, topic.Name, only)
+	reader, err := tail.Open(ctx, r.cfg.Client, topic.Name, options)
 	if errors.Is(err, client.ErrUnknownTopic) {
 		if err = plantopic.Create(ctx, r.cfg.Client, topic); err == nil || errors.Is(err, client.ErrTopicExists) {
-			reader, err = tail.OpenAtEnd(ctx, r.cfg.Client, topic.Name, only)
+			reader, err = tail.Open(ctx, r.cfg.Client, topic.Name, options)
 		}
 	}
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
-	reader.Take = r.take
 	r.connected.Store(true)
 	defer r.connected.Store(false)
 	if r.leads {
@@ -151,10 +150,7 @@ func (r *reports) connect(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	var writing sync.WaitGroup
 	writing.Go(func() { fail(r.write(ctx, topic.Name)) })
-	for err == nil {
-		err = reader.Next(ctx, false)
-	}
-	fail(err)
+	fail(reader.Follow(ctx, r.take))
 	writing.Wait()
 	return context.Cause(ctx)
 }

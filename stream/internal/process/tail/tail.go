@@ -24,6 +24,7 @@ type Tail struct {
 
 	client  *client.Client
 	topic   string
+	options Options
 	id      [16]byte
 	fetcher *client.Fetcher
 	inbox   *client.Inbox
@@ -35,13 +36,11 @@ type Tail struct {
 	// offsets holds the next offset to read in each partition. ends holds the partitions' end offsets when the Tail was
 	// opened.
 	offsets, ends []int64
-	// fetched is the number of partitions that are being fetched. The others wait, see [OpenInKeyOrder].
+	// fetched is the number of partitions that are being fetched. The others wait, see Options.InKeyOrder.
 	fetched int
 	// catchUpTo holds the offsets that older partitions must reach before newer partitions are read. It is nil unless the
-	// Tail was opened with [OpenInKeyOrder].
+	// Tail was opened with Options.InKeyOrder.
 	catchUpTo map[client.Partition]int64
-	// only, if not nil, restricts reading to these partitions.
-	only []int32
 }
 
 // refreshInterval returns how often to check for new partitions. Each response takes about 40 bytes per partition, so
@@ -50,30 +49,37 @@ func refreshInterval(partitions int) time.Duration {
 	return max(2*time.Second, time.Duration(partitions)*time.Second/32)
 }
 
-// Open starts reading a topic. at is a timestamp in milliseconds, [client.EarliestOffset] or [client.LatestOffset].
-func Open(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
-	return open(ctx, c, topic, at, false, nil)
+// Options selects the records that a [Tail] reads.
+type Options struct {
+	// At is where to start: a timestamp in milliseconds, [client.EarliestOffset] or [client.LatestOffset].
+	At int64
+	// UntilEnd omits the records that are written after the Tail was opened.
+	UntilEnd bool
+	// Only, if not nil, restricts reading to these partitions.
+	Only []int32
+	// InKeyOrder is for an entity's topics. It keeps each key's records in order across rescales.
+	//
+	// A rescale multiplies the partition count, so a key only ever moves to a partition whose number is more than twice
+	// as high. Before the tail starts a partition, it therefore catches up with every partition that its keys could have
+	// come from. That requires no catalog.
+	//
+	// A caller can receive its reply before the transaction's markers are written. To include every acknowledged command,
+	// the tail doesn't count as caught up until the transactions that were open at its start have ended.
+	InKeyOrder bool
 }
 
-// OpenAtEnd begins to read the new records in some partitions, or in all of them if only is nil.
-func OpenAtEnd(ctx context.Context, c *client.Client, topic string, only []int32) (*Tail, error) {
-	return open(ctx, c, topic, client.LatestOffset, false, only)
+// Read opens a topic and follows it, see [Tail.Follow].
+func Read(ctx context.Context, c *client.Client, topic string, o Options, take TakeFunc) error {
+	t, err := Open(ctx, c, topic, o)
+	if err != nil {
+		return err
+	}
+	defer t.Close()
+	return t.Follow(ctx, take)
 }
 
-// OpenInKeyOrder starts reading one of an entity's topics. Unlike [Open], it keeps each key's records in order across
-// rescales.
-//
-// A rescale multiplies the partition count, so a key only ever moves to a partition whose number is more than twice
-// as high. Before the tail starts a partition, it therefore catches up with every partition that its keys could have
-// come from. That requires no catalog.
-//
-// A caller can receive its reply before the transaction's markers are written. To include every acknowledged command,
-// the tail doesn't count as caught up until the transactions that were open at its start have ended.
-func OpenInKeyOrder(ctx context.Context, c *client.Client, topic string, at int64) (*Tail, error) {
-	return open(ctx, c, topic, at, true, nil)
-}
-
-func open(ctx context.Context, c *client.Client, topic string, at int64, inKeyOrder bool, only []int32) (*Tail, error) {
+// Open starts reading a topic.
+func Open(ctx context.Context, c *client.Client, topic string, o Options) (*Tail, error) {
 	found, err := c.Topic(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -84,21 +90,21 @@ func open(ctx context.Context, c *client.Client, topic string, at int64, inKeyOr
 		return nil, err
 	}
 	starts := ends
-	if at != client.LatestOffset {
-		if starts, err = c.ListOffsets(ctx, partitions, at, false); err != nil {
+	if o.At != client.LatestOffset {
+		if starts, err = c.ListOffsets(ctx, partitions, o.At, false); err != nil {
 			return nil, err
 		}
 	}
 	written := ends
-	if inKeyOrder {
+	if o.InKeyOrder {
 		if written, err = c.ListOffsets(ctx, partitions, client.LatestOffset, false); err != nil {
 			return nil, err
 		}
 	}
 	c.Outlast() // the addresses have proved valid, so wait out any later outage
-	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), opened: time.Now(), only: only}
+	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), opened: time.Now(), options: o}
 	t.refresh = time.NewTicker(refreshInterval(len(partitions)))
-	if only != nil {
+	if o.Only != nil {
 		t.refresh.Stop()
 	}
 	t.fetcher = c.NewFetcher(client.FetcherConfig{ReadCommitted: true})
@@ -109,7 +115,7 @@ func open(ctx context.Context, c *client.Client, topic string, at int64, inKeyOr
 		}
 		t.add(start, written[p])
 	}
-	if inKeyOrder {
+	if o.InKeyOrder {
 		t.catchUpTo = ends
 	}
 	t.fetchReady()
@@ -126,7 +132,7 @@ func (t *Tail) add(start, end int64) {
 // fetchReady begins to fetch the partitions that don't have to wait for others.
 func (t *Tail) fetchReady() {
 	for ; t.fetched < len(t.offsets); t.fetched++ {
-		if t.only != nil && !slices.Contains(t.only, int32(t.fetched)) {
+		if t.options.Only != nil && !slices.Contains(t.options.Only, int32(t.fetched)) {
 			continue
 		}
 		for ancestor := 0; t.catchUpTo != nil && 2*ancestor < t.fetched; ancestor++ {
@@ -195,9 +201,17 @@ func (t *Tail) CaughtUp() bool {
 	return true
 }
 
-// Next waits for records and passes them to Take. If untilEnd is set, it omits records written after the Tail was
-// opened.
-func (t *Tail) Next(ctx context.Context, untilEnd bool) error {
+// Follow passes records to take until an error occurs. With Options.UntilEnd, it returns nil once the Tail has caught up.
+func (t *Tail) Follow(ctx context.Context, take TakeFunc) (err error) {
+	t.Take = take
+	for err == nil && (!t.options.UntilEnd || !t.CaughtUp()) {
+		err = t.Next(ctx)
+	}
+	return err
+}
+
+// Next waits for records and passes them to Take.
+func (t *Tail) Next(ctx context.Context) error {
 	defer t.fetchReady()
 	select {
 	case <-ctx.Done():
@@ -207,7 +221,7 @@ func (t *Tail) Next(ctx context.Context, untilEnd bool) error {
 	case <-t.inbox.Ready():
 	}
 	for _, f := range t.inbox.Take(nil) {
-		if err := t.pass(f, untilEnd); err != nil {
+		if err := t.pass(f); err != nil {
 			return err
 		}
 		f.Release()
@@ -216,7 +230,7 @@ func (t *Tail) Next(ctx context.Context, untilEnd bool) error {
 }
 
 // pass decodes a fetch response and passes its records to Take.
-func (t *Tail) pass(f *client.Fetched, untilEnd bool) error {
+func (t *Tail) pass(f *client.Fetched) error {
 	if f.Err != nil {
 		return t.skip(f.Partition, f.Err)
 	}
@@ -225,7 +239,7 @@ func (t *Tail) pass(f *client.Fetched, untilEnd bool) error {
 		t.records.Reset()
 		unreadable := f.Decode(&t.records, 1)
 		records := t.records.Records
-		for untilEnd && len(records) > 0 && records[len(records)-1].Offset >= t.ends[p] {
+		for t.options.UntilEnd && len(records) > 0 && records[len(records)-1].Offset >= t.ends[p] {
 			records = records[:len(records)-1]
 		}
 		if err := t.Take(p, records, nil); err != nil {
