@@ -53,10 +53,12 @@ func (a *App) EndInput(ctx context.Context) error {
 }
 
 func (a *App) endInput(ctx context.Context, p *process) error {
-	if err := a.awaitSources(ctx, p); err != nil {
+	// The sources must have written all available input to their topics, and the records that a rollback redrives must count as input.
+	began := a.cfg.tuning().Now()
+	if err := a.pollWhileRunning(ctx, p, endPoll, func() (bool, error) { return p.sources.Finished(began) }); err != nil {
 		return err
 	}
-	if err := a.awaitCleanup(ctx, p); err != nil {
+	if err := a.pollWhileRunning(ctx, p, endPoll, func() (bool, error) { return p.hasTriedCleanup.Load(), nil }); err != nil {
 		return err
 	}
 	if err := a.awaitCorrections(ctx, p, p.Startup.Deployment().BeforeInput()); err != nil {
@@ -86,45 +88,33 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 	return a.awaitProcessed(ctx, p, func() bool { return true })
 }
 
-// awaitSources waits until the sources have written all currently available input to their topics.
-func (a *App) awaitSources(ctx context.Context, p *process) error {
-	began := a.cfg.tuning().Now()
-	for {
-		if finished, err := p.sources.Finished(began); finished || err != nil {
+// endPoll is how often EndInput checks whether it can take its next step.
+const endPoll = 25 * time.Millisecond
+
+// pollWhileRunning calls isDone until it returns true or an error. It returns ErrNotRunning if the process stops first.
+func (a *App) pollWhileRunning(ctx context.Context, p *process, interval time.Duration, isDone func() (bool, error)) error {
+	for range pause.Every(ctx, interval) {
+		done, err := isDone()
+		if a.process.Load() != p || a.State() == Stopping {
+			return cmp.Or(ctx.Err(), ErrNotRunning)
+		}
+		if done || err != nil {
 			return err
 		}
-		if !pause.For(ctx, 25*time.Millisecond) || a.process.Load() != p {
-			return cmp.Or(ctx.Err(), ErrNotRunning)
-		}
 	}
-}
-
-// awaitCleanup waits until the records that a rollback redrives count as input.
-func (a *App) awaitCleanup(ctx context.Context, p *process) error {
-	for !p.hasTriedCleanup.Load() {
-		if !pause.For(ctx, 25*time.Millisecond) || a.process.Load() != p || a.State() == Stopping {
-			return cmp.Or(ctx.Err(), ErrNotRunning)
-		}
-	}
-	return nil
+	return ctx.Err()
 }
 
 // awaitCorrections waits until all of the app's tasks have finished a deployment's backfills.
 func (a *App) awaitCorrections(ctx context.Context, p *process, d *plan.Deployment) error {
-	topics := progress.NewEndOfInput(a.plan, a.cfg.AppID).Topics
-	for len(d.Backfills) > 0 {
-		s, err := p.Poller.Ends(ctx, topics)
-		if a.process.Load() != p || a.State() == Stopping {
-			return cmp.Or(ctx.Err(), ErrNotRunning)
-		}
-		if err != nil || !s.HasBackfills(a.plan, a.cfg.AppID, d) {
-			return err
-		}
-		if !pause.For(ctx, 100*time.Millisecond) {
-			return ctx.Err()
-		}
+	if len(d.Backfills) == 0 {
+		return nil
 	}
-	return nil
+	topics := progress.NewEndOfInput(a.plan, a.cfg.AppID).Topics
+	return a.pollWhileRunning(ctx, p, 100*time.Millisecond, func() (bool, error) {
+		s, err := p.Poller.Ends(ctx, topics)
+		return err == nil && !s.HasBackfills(a.plan, a.cfg.AppID, d), err
+	})
 }
 
 // awaitProcessed waits until the app has processed everything currently in its input topics, and has written the
@@ -143,22 +133,14 @@ func (a *App) awaitProcessed(ctx context.Context, p *process, atRest func() bool
 		}
 		return s, err
 	}
-	for done := false; !done; {
-		if !pause.For(ctx, 25*time.Millisecond) {
-			return ctx.Err()
-		}
+	return a.pollWhileRunning(ctx, p, endPoll, func() (bool, error) {
 		rested := atRest()
 		s, err := p.Poller.Ends(ctx, end.Topics)
-		if err == nil {
-			done, err = end.Observe(s, rested, inspect)
+		if err != nil {
+			return false, err
 		}
-		if a.process.Load() != p || a.State() == Stopping {
-			return cmp.Or(ctx.Err(), ErrNotRunning)
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
+		return end.Observe(s, rested, inspect)
+	})
 }
 
 // reportOpenTransactions logs the input partitions that can't be read to the end because a transaction stays open. It
