@@ -36,13 +36,16 @@ func (a *App) countDeadLetters(ctx context.Context, p *process) {
 		responsible := slices.Contains(a.monitor.Owned(), plan.TaskID{})
 		for i, c := range counters {
 			if !responsible {
-				a.monitor.SetDeadLetters(c.Topic, nil)
+				a.monitor.SetProblems(lettersIn(c))
 			} else if time.Since(deniedAt[i]) >= deniedInterval && !a.updateDeadLetters(ctx, p, c) {
 				deniedAt[i] = time.Now()
 			}
 		}
 	}
 }
+
+// lettersIn names the reporter of a dead-letter topic's problem.
+func lettersIn(c *redrive.Counter) string { return "dead letters in " + c.Topic }
 
 // updateDeadLetters counts the dead letters in one topic. It returns false if access is denied.
 func (a *App) updateDeadLetters(ctx context.Context, p *process, c *redrive.Counter) bool {
@@ -51,12 +54,12 @@ func (a *App) updateDeadLetters(ctx context.Context, p *process, c *redrive.Coun
 	err := c.Update(ctx, p.Client)
 	switch {
 	case errors.Is(err, client.ErrNotAuthorized):
-		a.monitor.SetDeadLetters(c.Topic, &report.Problem{Kind: status.UncountedDeadLetters, Subject: c.Topic})
+		a.monitor.SetProblems(lettersIn(c), report.Problem{Kind: status.UncountedDeadLetters, Subject: c.Topic})
 		return false
 	case c.Waiting > 0 && !errors.Is(err, client.ErrUnknownTopic):
-		a.monitor.SetDeadLetters(c.Topic, &report.Problem{Kind: status.DeadLetters, Subject: c.Topic, Count: c.Waiting, Detail: c.Example})
+		a.monitor.SetProblems(lettersIn(c), report.Problem{Kind: status.DeadLetters, Subject: c.Topic, Count: c.Waiting, Detail: c.Example})
 	default:
-		a.monitor.SetDeadLetters(c.Topic, nil)
+		a.monitor.SetProblems(lettersIn(c))
 	}
 	if err != nil {
 		a.monitor.Log.Debug().Err(err).Str("topic", c.Topic).Msg("counting dead letters failed; trying again")

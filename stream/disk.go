@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/pause"
@@ -51,9 +50,7 @@ func (a *App) watchDiskReads(ctx context.Context, p *process) {
 	if !measures {
 		return
 	}
-	var problems atomic.Pointer[[]status.Problem]
-	problems.Store(new([]status.Problem))
-	a.monitor.AddCheck(func() []status.Problem { return slices.Clone(*problems.Load()) })
+	wasSlow := false
 	interval := a.cfg.tuning().Patience
 	for before := disk.ReadWait(); pause.For(ctx, interval); {
 		waited := disk.ReadWait() - before
@@ -63,10 +60,11 @@ func (a *App) watchDiskReads(ctx context.Context, p *process) {
 		if share := waited.Seconds() / interval.Seconds() / float64(len(p.runners)); share > slowReadsShare {
 			detail := fmt.Sprintf("the workers spend %.0f%% of their time waiting for lookups", 100*min(1, share))
 			found = append(found, status.Problem{Kind: status.SlowDiskReads, Detail: detail})
-			if len(*problems.Load()) == 0 {
+			if !wasSlow {
 				a.monitor.Log.Warn().Msg("disk reads are limiting this process, because " + detail + ": give it more memory or a faster disk, or run more processes")
 			}
 		}
-		problems.Store(&found)
+		a.monitor.SetProblems("disk reads", found...)
+		wasSlow = len(found) > 0
 	}
 }

@@ -69,11 +69,8 @@ type Monitor struct {
 	failures   map[plan.TaskID]*report.FailureHealth // of tasks that will try again
 	lastError  *report.HealthError
 	noted      map[string]*noted           // rate limits for log lines; see Seldom
-	letters    map[string]status.Problem   // dead-letter problems, by topic
-	reported   map[string][]status.Problem // problems that tasks and sink partitions report themselves, by reporter
+	reported   map[string][]status.Problem // see SetProblems
 	workerOf   map[plan.TaskID]int
-	unreadable []status.Problem          // damaged batches; copy-on-write
-	failovers  []status.Problem          // see SetFailovers
 	checks     []func() []status.Problem // see AddCheck
 	catchUp    catchUp
 	crashes    crashes
@@ -90,7 +87,7 @@ type Monitor struct {
 // New returns a monitor and registers its metrics.
 func New(cfg Config) (*Monitor, error) {
 	m := &Monitor{
-		Log: cfg.Log, letters: make(map[string]status.Problem), cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
+		Log: cfg.Log, cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
 		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreProgress),
 		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident), drops: make(map[dropKey]uint64)},
 		workerOf: map[plan.TaskID]int{},

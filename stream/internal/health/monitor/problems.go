@@ -253,13 +253,16 @@ func (m *Monitor) AddCheck(check func() []status.Problem) {
 	m.checks = append(m.checks, check)
 }
 
-// SetDeadLetters sets the problem of a dead-letter topic, or removes it if p is nil.
-func (m *Monitor) SetDeadLetters(topic string, p *status.Problem) {
+// The monitor's own reporters for [Monitor.SetProblems]. Their names have spaces, so they can't be mistaken for a task or a topic.
+const unreadableBatches, silentBrokers = "unreadable batches", "silent brokers"
+
+// SetProblems replaces the problems that one part of the process reports. The monitor keeps the slice.
+func (m *Monitor) SetProblems(reporter string, problems ...status.Problem) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.letters, topic)
-	if p != nil {
-		m.letters[topic] = *p
+	delete(m.reported, reporter)
+	if len(problems) > 0 {
+		m.reported[reporter] = problems
 	}
 }
 
@@ -275,35 +278,31 @@ func (m *Monitor) SetUnreadable(partitions map[client.Partition]error) {
 			m.Report(err)
 		})
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.unreadable = problems
+	m.SetProblems(unreadableBatches, problems...)
 }
 
 // SetFailovers replaces the pending failovers. Only the long waits for a silent broker are reported.
 func (m *Monitor) SetFailovers(failovers []progress.Failover) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.failovers = nil
+	var problems []status.Problem
 	for _, f := range failovers {
 		if f.Silent && !f.Until.IsZero() { // a partition that has no leader yet is reported as stuck instead
 			detail := fmt.Sprintf("broker %d went silent, so records may be on their way until %s", f.Broker, plan.TimeText(f.Until.UnixMilli()))
-			m.failovers = append(m.failovers, status.Problem{Kind: status.AwaitedProducers, Subject: f.Topic, Detail: detail})
+			problems = append(problems, status.Problem{Kind: status.AwaitedProducers, Subject: f.Topic, Detail: detail})
 		}
 	}
+	m.SetProblems(silentBrokers, problems...)
 }
 
 // SetStreaks replaces a task's or sink partition's streaks of consecutive failures. Long streaks are reported as
 // problems.
 func (m *Monitor) SetStreaks(owner string, streaks ...plan.Streak) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	delete(m.reported, owner)
+	var problems []status.Problem
 	for _, s := range streaks {
 		if s.Length >= plan.LongStreak {
-			m.reported[owner] = append(m.reported[owner], status.Problem{Kind: status.LosingOperator, Subject: s.Operator, Count: int64(s.Length), Detail: s.Example})
+			problems = append(problems, status.Problem{Kind: status.LosingOperator, Subject: s.Operator, Count: int64(s.Length), Detail: s.Example})
 		}
 	}
+	m.SetProblems(owner, problems...)
 }
 
 // noteAgents updates the problems reported for a task's entities. It returns how many of their calls are waiting to
@@ -364,13 +363,10 @@ func (m *Monitor) problems(now time.Time, h *report.Health) []status.Problem {
 		return p.Kind == status.LateRecords && m.readsLate(p.Subject)
 	})
 	m.mu.RLock()
-	letters := slices.Collect(maps.Values(m.letters))
 	reported := slices.Concat(slices.Collect(maps.Values(m.reported))...)
-	unreadable := m.unreadable
 	symptoms := m.symptoms
 	crashes := m.crashes
 	checks := m.checks
-	recent = append(recent, m.failovers...)
 	if m.deployWait != "" {
 		recent = append(recent, status.Problem{Kind: status.OtherVersion, Detail: m.deployWait})
 	}
@@ -382,7 +378,7 @@ func (m *Monitor) problems(now time.Time, h *report.Health) []status.Problem {
 		return slices.ContainsFunc(reported, incidentKey{p.Kind, p.Subject}.matches)
 	})
 	recent = append(recent, crashes.problems(now)...)
-	present := status.Explain(slices.Concat(symptoms, standstills(h), unreadable, reported, letters, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
+	present := status.Explain(slices.Concat(symptoms, standstills(h), reported, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
 	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.IsSilenced)))
 	if m.isRebuild() {
 		status.AdviseForRebuild(problems)

@@ -83,7 +83,7 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 	for range fewestOutOfOrder {
 		m.OutOfOrder("prices")
 	}
-	m.SetDeadLetters("failed", &status.Problem{Kind: status.DeadLetters, Subject: "failed", Count: 20_000})
+	m.SetProblems("dead letters in failed", status.Problem{Kind: status.DeadLetters, Subject: "failed", Count: 20_000})
 	var titles, listed, exported []string
 	for _, p := range m.Health().Problems {
 		titles, listed = append(titles, p.Title), append(listed, fmt.Sprint("app", p.Kind, p.Severity, p.Subject))

@@ -94,7 +94,7 @@ func (w *watch) work(now time.Time) *symptom.Process {
 	w.mu.RLock()
 	work := &symptom.Process{
 		Joining: w.state == report.Rebalancing && w.deployWait == "", Resting: w.state == report.OutOfSpace,
-		DeployWait: w.deployWait, Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets, AwaitsProducers: len(w.failovers) > 0,
+		DeployWait: w.deployWait, Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets, AwaitsProducers: len(w.reported[silentBrokers]) > 0,
 	}
 	for _, id := range w.owned {
 		t := symptom.Task{ID: id, Failure: w.failures[id]}
@@ -126,7 +126,7 @@ func (w *watch) work(now time.Time) *symptom.Process {
 // problemsOf converts stalls to problems. It omits stalls that a more specific problem already explains.
 func (w *watch) problemsOf(stalls []symptom.Stall, work *symptom.Process) (problems []status.Problem) {
 	w.mu.RLock()
-	unreadable := w.unreadable
+	unreadable := w.reported[unreadableBatches]
 	w.mu.RUnlock()
 	if len(stalls) == 0 {
 		return nil
