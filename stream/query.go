@@ -135,22 +135,16 @@ func (v *View[K, V]) Get(ctx context.Context, key K, opts ...QueryOption) (value
 
 // Range yields the entries with from <= key < to in the order of the encoded keys. An error ends the range.
 func (v *View[K, V]) Range(ctx context.Context, from, to K, opts ...QueryOption) iter.Seq2[Entry[K, V], error] {
-	return v.ranging(func(yield func(Entry[K, V], error) bool) {
+	return v.ranging(ctx, opts, func() (query.Request, error) {
 		low, lowErr := v.rows.AppendKey([]byte{}, from)
 		high, highErr := v.rows.AppendKey([]byte{}, to)
-		if err := cmp.Or(lowErr, highErr); err != nil {
-			yield(Entry[K, V]{}, err)
-			return
-		}
-		v.scan(ctx, query.Request{From: low, To: high}, queryOptionsOf(opts), yield)
+		return query.Request{From: low, To: high}, cmp.Or(lowErr, highErr)
 	})
 }
 
 // All yields every entry in the order of the encoded keys. An error ends the range.
 func (v *View[K, V]) All(ctx context.Context, opts ...QueryOption) iter.Seq2[Entry[K, V], error] {
-	return v.ranging(func(yield func(Entry[K, V], error) bool) {
-		v.scan(ctx, query.Request{}, queryOptionsOf(opts), yield)
-	})
+	return v.ranging(ctx, opts, func() (query.Request, error) { return query.Request{}, nil })
 }
 
 // WindowView is a [View] of a store whose keys are windows or sessions.
@@ -174,25 +168,22 @@ func (v *WindowView[K, V]) Get(ctx context.Context, key topology.WindowedKey[K],
 // Fetch yields a key's windows that start between from and to, inclusive, ordered by start time. For sessions, it
 // yields those that overlap the interval, ordered by end time. Iteration stops after an error.
 func (v *WindowView[K, V]) Fetch(ctx context.Context, key K, from, to time.Time, opts ...QueryOption) iter.Seq2[Entry[topology.WindowedKey[K], V], error] {
-	return v.ranging(func(yield func(Entry[topology.WindowedKey[K], V], error) bool) {
+	return v.ranging(ctx, opts, func() (query.Request, error) {
 		window := topology.Window{Start: 0, End: v.rows.WindowSize()}
 		stored, err := v.rows.AppendKey(nil, topology.WindowedKey[K]{Key: key, Window: window})
 		if err != nil {
-			yield(Entry[topology.WindowedKey[K], V]{}, err)
-			return
+			return query.Request{}, err
 		}
 		req := v.span(from, to)
 		req.Key = query.KeyPart(v.rows.Kind(), stored)
 		req.OneKey = true
-		v.scan(ctx, req, queryOptionsOf(opts), yield)
+		return req, nil
 	})
 }
 
 // FetchAll is like [WindowView.Fetch], but yields the windows of all keys, ordered by time and then by encoded key.
 func (v *WindowView[K, V]) FetchAll(ctx context.Context, from, to time.Time, opts ...QueryOption) iter.Seq2[Entry[topology.WindowedKey[K], V], error] {
-	return v.ranging(func(yield func(Entry[topology.WindowedKey[K], V], error) bool) {
-		v.scan(ctx, v.span(from, to), queryOptionsOf(opts), yield)
-	})
+	return v.ranging(ctx, opts, func() (query.Request, error) { return v.span(from, to), nil })
 }
 
 // span returns a request for the windows between from and to.
@@ -254,12 +245,23 @@ func (a *App) findStore(name string, kind state.Kind, encoded bool, method strin
 	return 0, fmt.Errorf("%w: %q: query a table of the topology that the app runs", ErrNoStore, name)
 }
 
-// ranging returns the given iterator or, if the view is invalid, an iterator that yields the view's error.
-func (v *storeView[K, V]) ranging(each iter.Seq2[Entry[K, V], error]) iter.Seq2[Entry[K, V], error] {
+// selection describes the rows of a range. It is only called if the view is valid.
+type selection func() (query.Request, error)
+
+// ranging returns an iterator over some rows. An error ends the range.
+func (v *storeView[K, V]) ranging(ctx context.Context, opts []QueryOption, rows selection) iter.Seq2[Entry[K, V], error] {
 	if v.err != nil {
 		return func(yield func(Entry[K, V], error) bool) { yield(Entry[K, V]{}, v.err) }
 	}
-	return each
+	return func(yield func(Entry[K, V], error) bool) {
+		req, err := rows()
+		if err == nil {
+			err = v.scan(ctx, req, queryOptionsOf(opts), yield)
+		}
+		if err != nil {
+			yield(Entry[K, V]{}, err)
+		}
+	}
 }
 
 // request returns a request addressed to the key's partition, with From set to the encoded key.
@@ -316,12 +318,10 @@ func (v *storeView[K, V]) entry(r query.Row) (e Entry[K, V], found bool, err err
 }
 
 // scan yields the rows of one or all partitions in order.
-func (v *storeView[K, V]) scan(ctx context.Context, req query.Request, o queryOptions, yield func(Entry[K, V], error) bool) {
-	fail := func(err error) { yield(Entry[K, V]{}, err) }
+func (v *storeView[K, V]) scan(ctx context.Context, req query.Request, o queryOptions, yield func(Entry[K, V], error) bool) error {
 	running, err := v.app.awaitProcess(ctx)
 	if err != nil {
-		fail(err)
-		return
+		return err
 	}
 	q := running.queries
 	req.Include(o.after)
@@ -343,17 +343,13 @@ func (v *storeView[K, V]) scan(ctx context.Context, req query.Request, o queryOp
 	}
 	req.Task.SubTopology = v.sub
 	for r, err := range q.Rows(ctx, req, partitions) {
-		var e Entry[K, V]
-		found := false
-		if err == nil {
-			e, found, err = v.entry(r)
-		}
 		if err != nil {
-			fail(err)
-			return
+			return err
 		}
-		if found && !yield(e, nil) {
-			return
+		e, found, err := v.entry(r)
+		if err != nil || (found && !yield(e, nil)) {
+			return err
 		}
 	}
+	return nil
 }
