@@ -8,7 +8,6 @@ import (
 	"math"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -40,11 +39,8 @@ func (q *Service) entity(w http.ResponseWriter, r *http.Request) {
 func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out status.EntityKey, err error) {
 	e := entityReader{Service: q, name: parameters.Get("name")}
 	key := parameters.Get("key")
-	for i := range q.cfg.Plan.SubTopologies {
-		sub := &q.cfg.Plan.SubTopologies[i]
-		if slices.ContainsFunc(sub.Stores, func(s state.Spec) bool { return s.Name == entityinfo.History.Of(e.name) && s.Kind == state.Events }) {
-			e.sub = sub
-		}
+	if history := q.stores[entityinfo.History.Of(e.name)]; history.spec.Kind == state.Events {
+		e.sub = &q.cfg.Plan.SubTopologies[history.sub]
 	}
 	before, err := strconv.ParseInt(cmp.Or(parameters.Get("before"), strconv.FormatInt(math.MaxInt64, 10)), 10, 64)
 	switch {

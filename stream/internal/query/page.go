@@ -261,13 +261,14 @@ func KeyPart(kind state.Kind, stored []byte) []byte {
 // Reader reads the rows of a task in pages.
 type Reader struct {
 	service *Service
-	request Request
-	begun   bool
+	request Request // for the next page
 	page    Page
 }
 
 // Reader returns a reader for the rows of a request.
-func (q *Service) Reader(req Request) *Reader { return &Reader{service: q, request: req} }
+func (q *Service) Reader(req Request) *Reader {
+	return &Reader{service: q, request: req, page: Page{More: true}}
+}
 
 // Clock returns Page.Clock of the last page that was read.
 func (r *Reader) Clock() []byte { return r.page.Clock }
@@ -275,22 +276,19 @@ func (r *Reader) Clock() []byte { return r.page.Clock }
 // head returns the next row and does not remove it.
 func (r *Reader) head(ctx context.Context) (Row, bool, error) {
 	for len(r.page.Rows) == 0 {
-		if r.begun && !r.page.More {
+		if !r.page.More {
 			return Row{}, false, nil
-		}
-		if r.begun {
-			if r.request.Reverse {
-				r.request.To = r.page.Next
-			} else {
-				r.request.From = r.page.Next
-			}
 		}
 		p, err := r.service.Page(ctx, r.request)
 		if err != nil {
 			return Row{}, false, err
 		}
 		r.page = p
-		r.begun = true
+		if r.request.Reverse {
+			r.request.To = p.Next
+		} else {
+			r.request.From = p.Next
+		}
 	}
 	return r.page.Rows[0], true, nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/internal/wake"
+	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/entity/replies"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
@@ -103,8 +104,9 @@ type Service struct {
 	tenure tenure
 }
 
-// storeInfo holds a store's sub-topology, and the string that identifies its contents across deploys.
+// storeInfo holds a store's declaration, its sub-topology, and the string that identifies its contents across deploys.
 type storeInfo struct {
+	spec     state.Spec
 	sub      int
 	identity string
 }
@@ -133,7 +135,7 @@ func Start(cfg Config) (q *Service, err error) {
 	for i := range cfg.Plan.SubTopologies {
 		q.counts = append(q.counts, cfg.Topics.TaskCount(i))
 		for _, spec := range cfg.Plan.SubTopologies[i].Stores {
-			q.stores[spec.Name] = storeInfo{sub: i, identity: identify(manifest, spec.Name)}
+			q.stores[spec.Name] = storeInfo{spec: spec, sub: i, identity: identify(manifest, spec.Name)}
 		}
 	}
 	q.client, err = status.NewClient(cfg.Port.Credentials(), cfg.Monitor.Log)

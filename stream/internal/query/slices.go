@@ -25,7 +25,7 @@ func (q *Service) Rows(ctx context.Context, req Request, partitions []int32) ite
 	return func(yield func(Row, error) bool) {
 		for r, err := range rows {
 			start, _, _ := statekey.SplitWindowKey(r.Key)
-			if q.isSessionStore(req) {
+			if q.stores[req.Store].spec.Kind == state.Session {
 				start, _, _, _ = statekey.SplitSessionKey(r.Key)
 			}
 			if (err != nil || start > windows.PartialUntil(began)) && !yield(r, err) {
@@ -33,10 +33,6 @@ func (q *Service) Rows(ctx context.Context, req Request, partitions []int32) ite
 			}
 		}
 	}
-}
-
-func (q *Service) isSessionStore(req Request) bool {
-	return slices.ContainsFunc(q.cfg.Plan.SubTopologies[req.Task.SubTopology].Stores, func(s state.Spec) bool { return s.Name == req.Store && s.Kind == state.Session })
 }
 
 func (q *Service) allRows(ctx context.Context, req Request, partitions []int32) iter.Seq2[Row, error] {
