@@ -111,12 +111,15 @@ func (d *definition) decodeData(e Event, data json.RawMessage) (parts []Event, e
 	return parts, nil
 }
 
-// evolve returns the state after a decoded event.
-func (d *definition) evolve(state any, e Event) (_ any, err error) {
+// evolve returns the state after some decoded events.
+func (d *definition) evolve(state any, events ...Event) (_ any, err error) {
 	defer plan.Catch(&err)
-	t := d.events[e.Type]
-	if t == nil || t.evolve == nil {
-		return nil, e.explain(fmt.Errorf("%s does not record the type %.100q: pass it only its own events", d.name, e.Type))
+	for _, e := range events {
+		t := d.events[e.Type]
+		if t == nil || t.evolve == nil {
+			return nil, e.explain(fmt.Errorf("%s does not record the type %.100q: pass it only its own events", d.name, e.Type))
+		}
+		state = t.evolve(state, e)
 	}
-	return t.evolve(state, e), nil
+	return state, nil
 }

@@ -159,13 +159,7 @@ func (c code) Evolve(state any, event []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, e := range parts {
-		state, err = c.def.evolve(state, e)
-		if err != nil {
-			return nil, err
-		}
-	}
-	return state, nil
+	return c.def.evolve(state, parts...)
 }
 
 func (code) EncodeState(state any) ([]byte, error) { return marshal(state) }

@@ -156,12 +156,7 @@ func (d *definition) foldRow(row stateRow) (state any, err error) {
 			return nil, err
 		}
 	}
-	for _, e := range events {
-		if state, err = d.evolve(state, e); err != nil {
-			return nil, err
-		}
-	}
-	return state, nil
+	return d.evolve(state, events...)
 }
 
 // visibleState returns the table's value for a row: the key's latest state that can be encoded.
