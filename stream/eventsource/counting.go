@@ -2,6 +2,7 @@ package eventsource
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
@@ -15,17 +16,12 @@ func (h *handling) count(why *refusal) { h.countMessage(h.message, why) }
 // Types without a handler are counted as "unknown". Otherwise callers could create unlimited metric series by
 // inventing command types.
 func (h *handling) countMessage(m *message, why *refusal) {
-	r := route{kind: m.Kind, name: m.Type}
-	switch m.Kind {
-	case kindCommand, kindTimeout, kindResult:
-	case kindEvent, kindOutcome:
-		r.other = m.Entity
-	default:
+	if !slices.Contains([]kind{kindCommand, kindTimeout, kindResult, kindEvent, kindOutcome}, m.Kind) {
 		return
 	}
 	d := entityinfo.Decision{Kind: string(cmp.Or(m.Kind, entityinfo.CommandKind)), Type: "unknown", Result: entityinfo.Accepted}
 	reason := ""
-	if h.def.handlers[r] != nil {
+	if h.def.handlers[m.route()] != nil {
 		d.Type = m.Type
 	}
 	if why != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // Decision collects the effects of handling one command: events, outgoing commands, calls and timeouts. If the
@@ -50,6 +51,8 @@ type effect struct {
 	// encoded is the JSON of a recorded event. For any other effect, message holds the message to send or store.
 	encoded []byte
 	message message
+	// to is the entity and the key to which a command or an event is sent.
+	to entityinfo.Step
 }
 
 // Sent describes an expected call to [Decision.Send], for use with [Scenario.Then].
@@ -111,13 +114,15 @@ func (d *Decision) Send(key string, command any) {
 	m, err := target.commandMessage(Command{ID: d.nextID(), Cause: d.CommandID, Data: command})
 	m.Entity = d.def.name
 	m.Key = d.Key
+	to := entityinfo.Step{Entity: target.name, Key: key}
 	if invalid := m.check(key); invalid != nil { // the command can't be delivered, so send the saga an ErrInvalid outcome instead
+		to = entityinfo.Step{Entity: d.def.name, Key: d.Key}
 		m.Kind = kindOutcome
 		m.Entity = target.name
 		m.Key = shorten(key)
 		m.Outcome = &reply{Error: refuse(codeInvalid, "%s", invalid)}
 	}
-	d.add(effect{value: Sent{key, command}, message: m}, err)
+	d.add(effect{value: Sent{key, command}, message: m, to: to}, err)
 }
 
 // After schedules a timeout for [Decision.Time] plus wait. At that deadline, the value is passed to the handler

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -414,7 +413,7 @@ func (h *handling) decide(s *snapshot) (r reply, effects []effect, err error) {
 }
 
 // delivery describes the effect of sending an event to a saga that reacts to it.
-type delivery struct{ entity, key string }
+type delivery struct{}
 
 // addReactions adds the messages for the sagas that react to the events of a decision.
 func (h *handling) addReactions(d *Decision) (err error) {
@@ -446,7 +445,7 @@ func (h *handling) addReactions(d *Decision) (err error) {
 				} else if err = cmp.Or(err, invalid); err != nil {
 					return fmt.Errorf("the reaction of %s: %w", saga.def.name, err)
 				}
-				d.effects = append(d.effects, effect{value: delivery{saga.def.name, key}, message: m})
+				d.effects = append(d.effects, effect{value: delivery{}, message: m, to: entityinfo.Step{Entity: saga.def.name, Key: key}})
 			}
 		}
 	}
@@ -459,13 +458,8 @@ func (h *handling) write(e effect, r *reply) error {
 	case Event:
 		r.Events = append(r.Events, e.encoded)
 		return h.history.Put(eventKey(h.key, v.Version), e.encoded, v.Time.UnixMilli())
-	case Sent:
-		if e.message.Kind == kindOutcome {
-			return h.sendAt(h.input, h.def.name, h.key, e.message)
-		}
-		return h.sendAt(h.input, h.def.targets[reflect.TypeOf(v.Command)].name, v.Key, e.message)
-	case delivery:
-		return h.sendAt(h.input, v.entity, v.key, e.message)
+	case Sent, delivery:
+		return h.sendAt(h.input, e.to.Entity, e.to.Key, e.message)
 	case Timer:
 		return h.setTimeout(v.After, e.message)
 	case Called:

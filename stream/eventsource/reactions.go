@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // origin carries the [Event] fields that have no counterpart in message.
@@ -85,7 +86,7 @@ func forwardPart(source *definition, key string, part Event) invocation {
 			d.refused = errors.Join(d.refused, fmt.Errorf("%s does not get the event %s: %w", d.def.name, part.Type, invalid))
 			return nil
 		}
-		d.add(effect{value: delivery{d.def.name, key}, message: m}, err)
+		d.add(effect{value: delivery{}, message: m, to: entityinfo.Step{Entity: d.def.name, Key: key}}, err)
 		return nil
 	}}
 }

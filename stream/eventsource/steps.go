@@ -3,7 +3,6 @@ package eventsource
 import (
 	"cmp"
 	"fmt"
-	"reflect"
 	"slices"
 	"time"
 
@@ -46,14 +45,11 @@ func (h *handling) stepsOf(effects []effect) (steps []entityinfo.Step) {
 }
 
 func (h *handling) asStep(e effect) (entityinfo.Step, bool) {
-	switch v := e.value.(type) {
-	case Sent:
-		if e.message.Kind == kindOutcome { // the command was invalid, so the step is the error outcome that the saga sends itself
-			return entityinfo.Step{Entity: h.def.name, Key: h.key}, true
-		}
-		return entityinfo.Step{Entity: h.def.targets[reflect.TypeOf(v.Command)].name, Key: v.Key}, true
+	switch e.value.(type) {
+	case Sent: // if the command was invalid, the step is the error outcome that the saga sends itself
+		return e.to, true
 	case delivery: // an entity that only listens, such as an audit log, is not worth waiting for
-		return entityinfo.Step{Entity: v.entity, Key: v.key}, h.exchangesWith(v.entity)
+		return e.to, h.exchangesWith(e.to.Entity)
 	case Called:
 		return entityinfo.Step{Call: e.message.ID}, true
 	}
