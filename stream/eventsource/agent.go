@@ -136,10 +136,7 @@ func (a *agent) each(prefix string, f func(key, name string, row *pendingRow)) (
 		}
 		return err == nil
 	})
-	if scanErr != nil {
-		return scanErr
-	}
-	return err
+	return cmp.Or(scanErr, err)
 }
 
 // Approach fires one timeout that must precede a record. If there is none, it retries a parked message.

@@ -141,8 +141,8 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 	d := &definition{
 		name: name, state: stateType, version: 1, remember: 24 * time.Hour, partitions: 8, maxParked: 100_000,
 		events: map[string]*eventType{}, handlers: map[route]*handler{}, targets: map[reflect.Type]*definition{},
-		upgradedFrom: map[string][]string{},
-		history:      newRawStore(catalog.HistoryStore(name)),
+		upgradedFrom: map[string][]string{}, expected: map[string][]topology.Expectation{}, strictness: map[reflect.Type]*strictness{},
+		history: newRawStore(catalog.HistoryStore(name)),
 	}
 	d.history.SetRouting(serde.String.Name(), ownerOfEvent)
 	d.stateShape = shapeOf(stateType)

@@ -19,9 +19,6 @@ import (
 //
 // Call Expect before [Add]. Build fails if you pass any other expectation, or if the entity has no handler for M.
 func (e *Entity[S]) Expect[M any](expectations ...topology.Expectation) *Entity[S] {
-	if e.def.expected == nil {
-		e.def.expected = map[string][]topology.Expectation{}
-	}
 	name := e.def.typeOf(reflect.TypeFor[M]()).name
 	e.def.expected[name] = append(e.def.expected[name], expectations...)
 	return e

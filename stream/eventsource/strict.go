@@ -73,9 +73,6 @@ func (d *definition) checkRemoved() (mistakes []string) {
 
 // strictnessOf returns the entity's decoding settings for t, creating them on first use.
 func (d *definition) strictnessOf(t reflect.Type) *strictness {
-	if d.strictness == nil {
-		d.strictness = map[reflect.Type]*strictness{}
-	}
 	if d.strictness[t] == nil {
 		d.strictness[t] = &strictness{plain: isPlain(t, map[reflect.Type]bool{})}
 	}

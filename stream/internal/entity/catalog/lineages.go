@@ -30,7 +30,7 @@ type Lineages struct {
 
 // NewLineages returns an empty cache.
 func NewLineages(c *client.Client, set *topics.Set, ids *topics.IDs, log zerolog.Logger) *Lineages {
-	return &Lineages{client: c, topics: set, ids: ids, log: log}
+	return &Lineages{client: c, topics: set, ids: ids, log: log, of: map[topicVersion]checkpoint.Lineage{}}
 }
 
 type topicVersion struct {
@@ -60,9 +60,6 @@ func (l *Lineages) Of(ctx context.Context, events string, partitions int32) (che
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.of == nil {
-		l.of = map[topicVersion]checkpoint.Lineage{}
-	}
 	l.of[version] = lineage
 	return lineage, nil
 }
