@@ -14,6 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
@@ -69,9 +70,7 @@ func (f *feed) run(ctx context.Context) {
 	f.setState(report.SourceBehind)
 	defer f.release()
 	if watcher, ok := f.Source.(source.Watcher); ok {
-		var watching sync.WaitGroup
-		defer watching.Wait()
-		watching.Go(func() { watcher.Watch(ctx, f.Host()) })
+		defer background.Go(ctx, func(ctx context.Context) { watcher.Watch(ctx, f.Host()) })()
 	}
 	for ctx.Err() == nil {
 		err := f.runSession(ctx)

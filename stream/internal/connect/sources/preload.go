@@ -3,10 +3,10 @@ package sources
 import (
 	"context"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
 )
 
@@ -32,9 +32,7 @@ func (s *Sources) Preload(rebuildID string, topics []string) *Preload {
 
 // Run runs the sources whenever isOwner reports true, until ctx ends. It must have returned before [Sources.Run] is called.
 func (p *Preload) Run(ctx context.Context, isOwner func() bool) {
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	watching.Go(func() { p.watch(ctx) })
+	defer background.Go(ctx, p.watch)()
 	for len(p.feeds) > 0 && pause.For(ctx, pollInterval) {
 		if isOwner() {
 			runWhile(ctx, p.feeds, isOwner)

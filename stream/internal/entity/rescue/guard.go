@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/entity/eventlog"
@@ -132,9 +133,8 @@ func (g *Guard) pin(ctx context.Context) error {
 // Watch checks the topics at an interval until ctx ends. servesKeys says whether the query port would serve a lost
 // vault's keys. If it wouldn't, Watch warns as soon as the process has a vault, because the fix needs a restart.
 func (g *Guard) Watch(ctx context.Context, interval time.Duration, servesKeys bool) {
-	var settings sync.WaitGroup // a search for gaps can take long, and must not delay the other checks
-	defer settings.Wait()
-	settings.Go(func() { g.watchSettings(ctx, checksPerSettings*interval) })
+	// A search for gaps can take long, and must not delay the other checks.
+	defer background.Go(ctx, func(ctx context.Context) { g.watchSettings(ctx, checksPerSettings*interval) })()
 	marked := map[*Vault]bool{}
 	mustWarn := !servesKeys
 	for {

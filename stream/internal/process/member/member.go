@@ -194,11 +194,7 @@ func (m *Member) update(change func()) {
 
 // eachRunner starts an operation on every runner, and then waits for all of them to finish.
 func (m *Member) eachRunner(begin func(i int, r *runner.Runner) (wait func())) {
-	var waits []func()
 	for i, r := range m.parts.Runners {
-		waits = append(waits, begin(i, r))
-	}
-	for _, wait := range waits {
-		wait()
+		defer begin(i, r)()
 	}
 }
