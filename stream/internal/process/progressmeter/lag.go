@@ -9,55 +9,51 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
-	"github.com/leatlog/leat/stream/internal/topics"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
 )
 
 // lagMeter reports this process's lag, and its share of the app's input, to the monitor.
 type lagMeter struct {
-	topics  *topics.Set
-	monitor *monitor.Monitor
+	cfg *wiring.Base
 	// reported holds the partitions in the lag_records metric, so that their series can be removed when tasks move.
-	reported map[client.Partition]lag
-	// stable holds the last stable offsets. recent holds each partition's count of new records, with exponential decay.
-	stable map[client.Partition]int64
-	recent map[client.Partition]float64
+	reported map[client.Partition]symptom.Partition
+	// previous holds the offsets at the last count. recent holds each partition's count of new records, with exponential decay.
+	previous map[client.Partition]symptom.Partition
+	recent   map[client.Partition]float64
 }
-
-// lag has the last stable offset of a partition, and the number of offsets that are not processed.
-type lag struct{ stable, offsets int64 }
 
 // observe takes a report with the lag of all topics that tasks read.
 func (m *lagMeter) observe(r *progress.Report, layout *assign.Layout, owned []plan.TaskID) {
-	m.reportOffsets(r)
-	if own, ok := withLag(r, m.topics.Reads(layout, owned...)); ok {
+	offsets := offsetsIn(r)
+	m.cfg.Monitor.ObserveOffsets(time.Now(), offsets)
+	if own, ok := withLag(offsets, m.cfg.Topics.Reads(layout, owned...)); ok {
 		m.reportLag(own)
 	}
-	if all, ok := withLag(r, m.topics.Reads(layout, layout.Tasks...)); ok && len(owned) > 0 {
+	if all, ok := withLag(offsets, m.cfg.Topics.Reads(layout, layout.Tasks...)); ok && len(owned) > 0 {
 		m.countRecent(all)
 	}
 	m.reportShares(layout, owned)
 }
 
-func (m *lagMeter) reportOffsets(r *progress.Report) {
+func offsetsIn(r *progress.Report) map[string][]symptom.Partition {
 	topics := make(map[string][]symptom.Partition, len(r.Stable))
 	for topic, stable := range r.Stable {
 		for i := range stable {
 			topics[topic] = append(topics[topic], symptom.Partition{End: r.Ends[topic][i], Stable: stable[i], Lag: r.Lag[topic][i]})
 		}
 	}
-	m.monitor.ObserveOffsets(time.Now(), topics)
+	return topics
 }
 
 // withLag returns the lag of each given partition that exists. It returns false if any of them has no leader, because
 // the total would be too low.
-func withLag(r *progress.Report, partitions []client.Partition) (map[client.Partition]lag, bool) {
-	found := make(map[client.Partition]lag, len(partitions))
+func withLag(offsets map[string][]symptom.Partition, partitions []client.Partition) (map[client.Partition]symptom.Partition, bool) {
+	found := make(map[client.Partition]symptom.Partition, len(partitions))
 	for _, p := range partitions {
-		if stable := r.Stable[p.Topic]; int(p.Partition) < len(stable) {
-			found[p] = lag{stable[p.Partition], r.Lag[p.Topic][p.Partition]}
-			if found[p].stable == progress.Unknown {
+		if topic := offsets[p.Topic]; int(p.Partition) < len(topic) {
+			found[p] = topic[p.Partition]
+			if found[p].Stable == progress.Unknown {
 				return nil, false
 			}
 		}
@@ -65,32 +61,30 @@ func withLag(r *progress.Report, partitions []client.Partition) (map[client.Part
 	return found, true
 }
 
-func (m *lagMeter) reportLag(own map[client.Partition]lag) {
+func (m *lagMeter) reportLag(own map[client.Partition]symptom.Partition) {
 	var sum int64
-	for p, lag := range own {
-		sum += lag.offsets
-		m.monitor.Metrics.Lag.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Set(float64(lag.offsets))
+	for p, offsets := range own {
+		sum += offsets.Lag
+		m.cfg.Monitor.Metrics.Lag.WithLabelValues(p.Topic, strconv.Itoa(int(p.Partition))).Set(float64(offsets.Lag))
 	}
 	for p := range m.reported {
 		if _, still := own[p]; !still {
-			m.monitor.Metrics.Lag.DeleteLabelValues(p.Topic, strconv.Itoa(int(p.Partition)))
+			m.cfg.Monitor.Metrics.Lag.DeleteLabelValues(p.Topic, strconv.Itoa(int(p.Partition)))
 		}
 	}
 	m.reported = own
-	m.monitor.ObserveLag(time.Now(), sum)
+	m.cfg.Monitor.ObserveLag(time.Now(), sum)
 }
 
 // countRecent updates each partition's count of recent records. The first call counts all existing records, which is
 // right for an app that is catching up.
-func (m *lagMeter) countRecent(all map[client.Partition]lag) {
+func (m *lagMeter) countRecent(all map[client.Partition]symptom.Partition) {
 	const decay = 0.75
-	stable := make(map[client.Partition]int64, len(all))
 	recent := make(map[client.Partition]float64, len(all))
-	for p, lag := range all {
-		stable[p] = lag.stable
-		recent[p] = decay*m.recent[p] + float64(max(0, lag.stable-m.stable[p]))
+	for p, offsets := range all {
+		recent[p] = decay*m.recent[p] + float64(max(0, offsets.Stable-m.previous[p].Stable))
 	}
-	m.stable = stable
+	m.previous = all
 	m.recent = recent
 }
 
@@ -99,13 +93,13 @@ func (m *lagMeter) countRecent(all map[client.Partition]lag) {
 // process handles only a tenth of the input.
 func (m *lagMeter) reportShares(layout *assign.Layout, owned []plan.TaskID) {
 	records := func(tasks []plan.TaskID) (sum float64) {
-		for _, p := range m.topics.Reads(layout, tasks...) {
+		for _, p := range m.cfg.Topics.Reads(layout, tasks...) {
 			sum += m.recent[p]
 		}
 		return sum
 	}
 	shares := make(map[int]float64)
-	for sub := range m.topics.Plan().SubTopologies {
+	for sub := range m.cfg.Topics.Plan().SubTopologies {
 		ofOthers := func(id plan.TaskID) bool { return id.SubTopology != sub }
 		all := slices.DeleteFunc(slices.Clone(layout.Tasks), ofOthers)
 		own := slices.DeleteFunc(slices.Clone(owned), ofOthers)
@@ -117,5 +111,5 @@ func (m *lagMeter) reportShares(layout *assign.Layout, owned []plan.TaskID) {
 			shares[sub] = records(own) / total
 		}
 	}
-	m.monitor.SetInputShares(shares)
+	m.cfg.Monitor.SetInputShares(shares)
 }

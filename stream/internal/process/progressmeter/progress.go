@@ -114,7 +114,7 @@ func (t *loop) readsOf(layout *assign.Layout) *taskReads {
 func (m *Meter) Run(ctx context.Context, limits progress.Limits, changed func()) {
 	t := &loop{
 		Meter: m, changed: changed, program: progress.Fingerprint(m.cfg.Topics.Plan(), limits), identity: rand.Uint64(),
-		lag:      lagMeter{topics: m.cfg.Topics, monitor: m.cfg.Monitor},
+		lag:      lagMeter{cfg: &m.cfg},
 		trackers: map[int]*progress.Tracker{}, pace: progress.NewPace(m.cfg.Topics.Plan(), m.cfg.App, limits),
 	}
 	t.startTrackers(limits)

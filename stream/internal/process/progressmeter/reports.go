@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/process/tail"
-	"github.com/leatlog/leat/stream/internal/process/wiring"
 )
 
 // The keys of the records in [plan.ProgressTopic].
@@ -39,10 +38,8 @@ const reportPartition = 0
 // reports exchanges progress reports through [plan.ProgressTopic], creating the topic if necessary. Only the latest
 // report matters, so it never queues, blocks or resends.
 type reports struct {
-	cfg *wiring.Base
-	// signs and announced belong to the [Meter]. They receive what other processes send.
-	signs     *signs
-	announced *announcements
+	// The Meter's signs and announcements receive what other processes send.
+	*Meter
 
 	program, identity uint64
 	in, out           chan *progress.Report
@@ -58,8 +55,8 @@ type reports struct {
 
 func (m *Meter) openReports(program, identity uint64, leads bool) *reports {
 	r := &reports{
-		cfg: &m.cfg, signs: &m.signs, announced: m.announced, leads: leads,
-		program: program, identity: identity, in: make(chan *progress.Report, 1), out: make(chan *progress.Report, 1),
+		Meter: m, leads: leads, program: program, identity: identity,
+		in: make(chan *progress.Report, 1), out: make(chan *progress.Report, 1),
 	}
 	r.rings.given = make(chan struct{}, 1)
 	r.stop = background.Go(context.Background(), r.run)

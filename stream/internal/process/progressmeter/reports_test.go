@@ -76,7 +76,7 @@ func TestUnreadableProgressRecordIsLogged(t *testing.T) {
 	for _, key := range []string{announcementKey, reportKey, deltaKey} {
 		var log strings.Builder
 		m := newMeter(t, nil, zerolog.New(&log))
-		r := &reports{cfg: &m.cfg, signs: &m.signs, announced: m.announced, base: []byte("an earlier report")}
+		r := &reports{Meter: m, base: []byte("an earlier report")}
 		r.leads = key == announcementKey
 		err := r.take(0, []plan.Record{{Offset: 7, Key: []byte(key), Value: []byte("damaged")}}, nil)
 		if err != nil || !strings.Contains(log.String(), key+" at offset 7") {
