@@ -196,11 +196,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	// Components stop in reverse order. That keeps the process in the group while the workers make their final commit and
 	// the sinks write the results.
 	for _, g := range a.cfg.Guests {
-		defer start(func(ctx context.Context) {
-			if err := runGuest(ctx, g, a.hostOfGuests(p)); err != nil {
-				a.monitor.Fail(err)
-			}
-		})()
+		defer start(func(ctx context.Context) { a.monitor.FailIf(runGuest(ctx, g, a.hostOfGuests(p))) })()
 	}
 	defer start(func(ctx context.Context) { a.runRebuild(ctx, p) })()
 	defer start(func(ctx context.Context) { a.copyForRescale(ctx, p) })()
@@ -233,11 +229,7 @@ func (a *App) run(ctx context.Context) (err error) {
 		p.Watcher.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign, p.isAdmitted)
 	}))()
 
-	defer start(func(ctx context.Context) {
-		if err := p.handover.Run(ctx); err != nil {
-			a.monitor.Fail(err)
-		}
-	})()
+	defer start(func(ctx context.Context) { a.monitor.FailIf(p.handover.Run(ctx)) })()
 	drained := make(chan struct{})
 	defer start(p.whenSettled(func(ctx context.Context) {
 		if a.cfg.Drain && p.drain.AwaitDrained(ctx, p.restWorkers, a.applyPause) {

@@ -120,6 +120,13 @@ func (m *Monitor) Fail(err error) {
 	}
 }
 
+// FailIf calls [Monitor.Fail] unless err is nil.
+func (m *Monitor) FailIf(err error) {
+	if err != nil {
+		m.Fail(err)
+	}
+}
+
 // Fatal returns a channel that receives the error passed to Fail.
 func (m *Monitor) Fatal() <-chan error { return m.fatal }
 

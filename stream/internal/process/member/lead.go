@@ -34,9 +34,8 @@ func (m *Member) lead(ctx context.Context, joined []client.Member) (_ []client.A
 	if census.Admits(m.cfg.Deployer.Program()) {
 		soon, cancel := context.WithTimeout(ctx, endsTimeout) // keep this short, because the whole group is waiting
 		defer cancel()
-		if _, err := m.cfg.Watcher.Refresh(soon); err != nil {
-			m.cfg.Monitor.Fail(err)
-		}
+		_, err := m.cfg.Watcher.Refresh(soon)
+		m.cfg.Monitor.FailIf(err)
 		outline = m.outline()
 	}
 	goal := m.cfg.Goal

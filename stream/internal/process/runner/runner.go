@@ -110,9 +110,7 @@ func (r *Runner) Run() {
 			commitDue.Reset(left)
 		}
 		worked, err := r.worker.Step(r.context())
-		if err != nil {
-			r.cfg.Monitor.Fail(err)
-		}
+		r.cfg.Monitor.FailIf(err)
 		if worked {
 			continue
 		}
@@ -225,18 +223,12 @@ func (r *Runner) PauseForSave(paused bool) {
 	}
 }
 
-func (r *Runner) commit() {
-	if err := r.worker.Commit(r.context()); err != nil {
-		r.cfg.Monitor.Fail(err)
-	}
-}
+func (r *Runner) commit() { r.cfg.Monitor.FailIf(r.worker.Commit(r.context())) }
 
 // BeginDrain asks the worker to commit and to start draining. See [worker.Worker.BeginDrain].
 func (r *Runner) BeginDrain() (wait func()) {
 	return r.do(func() {
-		if err := errors.Join(r.worker.Commit(r.context()), r.worker.BeginDrain(r.context())); err != nil {
-			r.cfg.Monitor.Fail(err)
-		}
+		r.cfg.Monitor.FailIf(errors.Join(r.worker.Commit(r.context()), r.worker.BeginDrain(r.context())))
 	})
 }
 
