@@ -72,12 +72,11 @@ func (r *replay) examine(ctx context.Context, o *output) (err error) {
 	if err := c.readDeployed(ctx, deployed); err != nil {
 		return err
 	}
-	err = match(deployed.all(), replayed.all(), c.equal, func(old, replay *row) error {
+	match(deployed.all(ctx), replayed.all(ctx), c.equal, func(old, replay *row) {
 		c.count(old, replay)
 		r.progress().Str("output", o.name).Int64("results", c.summary.sum(equal, numOutcomes)).Msg("replay: comparing results")
-		return ctx.Err()
 	})
-	return cmp.Or(err, deployed.err, replayed.err)
+	return cmp.Or(deployed.err, replayed.err)
 }
 
 // readSettings adapts the comparison to the settings of the topic.
@@ -374,7 +373,7 @@ func (c *comparison) valueText(r *row) string {
 // print writes a line for each result in the range.
 func (c *comparison) print(ctx context.Context, replayed *rows) error {
 	w := bufio.NewWriter(c.Results)
-	for r := range replayed.all() {
+	for r := range replayed.all(ctx) {
 		result, inside := c.place(r, true)
 		if !inside || !r.exists() {
 			continue
@@ -384,8 +383,8 @@ func (c *comparison) print(ctx context.Context, replayed *rows) error {
 		if result != equal {
 			line += "\t(" + outcomes[result].name + ")"
 		}
-		if _, err := fmt.Fprintln(w, line); err != nil || ctx.Err() != nil {
-			return cmp.Or(err, ctx.Err())
+		if _, err := fmt.Fprintln(w, line); err != nil {
+			return err
 		}
 	}
 	return cmp.Or(replayed.err, w.Flush())

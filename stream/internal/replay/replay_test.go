@@ -109,10 +109,11 @@ func TestMatchOfJSON(t *testing.T) {
 	replayed := side(`7.00000001`, `3`, `{"b":0.30000000000000004,"a":1}`, `{"id":1000000002}`, `{"a":2}`)
 	c := &comparison{replay: &replay{Config: Config{Tolerance: 1e-6}}, output: &output{Topic: plan.Topic{ValueFormat: "json(T)"}}}
 	found := map[string]int{}
-	must(t, match(deployed.all(), replayed.all(), c.equal, func(old, replay *row) error {
+	match(deployed.all(t.Context()), replayed.all(t.Context()), c.equal, func(old, replay *row) {
 		found[fmt.Sprint(old != nil, replay != nil, old != nil && replay != nil && c.equal(old, replay))]++
-		return nil
-	}))
+	})
+	must(t, deployed.err)
+	must(t, replayed.err)
 	if got, want := fmt.Sprint(found), "map[true false false:1 true true false:2 true true true:3]"; got != want {
 		t.Errorf("pairs by the sides that they have, and whether they are equal: %s, want %s", got, want)
 	}

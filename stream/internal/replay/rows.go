@@ -87,12 +87,13 @@ func (s *rows) flush() error {
 	return s.store.Apply(&s.batch)
 }
 
-// all returns the rows in order. The caller can keep them. Check err afterwards.
-func (s *rows) all() iter.Seq[*row] {
+// all returns the rows in order, until ctx ends. The caller can keep them. Check err afterwards.
+func (s *rows) all(ctx context.Context) iter.Seq[*row] {
 	return func(yield func(*row) bool) {
 		err := s.store.Scan(nil, nil, false, func(key, value []byte) bool {
 			var records []plan.Record
 			records, s.err = appendRecords(nil, bytes.Clone(value[1:]))
+			s.err = cmp.Or(s.err, ctx.Err())
 			if s.err != nil {
 				return false
 			}
@@ -119,10 +120,10 @@ func (r *row) exists() bool { return r != nil && (r.Value != nil || !r.ofTable()
 // match. An inexact match has different bytes, but is equal after decoding or within the tolerance.
 const maxUnmatched = 1000
 
-// match merges both sides' sorted rows and calls pair for each result, stopping at the first error. If one side lacks
+// match merges both sides' sorted rows and calls pair for each result. If one side lacks
 // the result, its argument is nil. Streams are compared as multisets: equal records are paired first, and then any
 // leftovers with the same time and key.
-func match(deployed, replayed iter.Seq[*row], equal func(a, b *row) bool, pair func(deployed, replayed *row) error) error {
+func match(deployed, replayed iter.Seq[*row], equal func(a, b *row) bool, pair func(deployed, replayed *row)) {
 	nextOld, stopOld := iter.Pull(deployed)
 	defer stopOld()
 	nextNew, stopNew := iter.Pull(replayed)
@@ -140,9 +141,7 @@ func match(deployed, replayed iter.Seq[*row], equal func(a, b *row) bool, pair f
 			replay = b
 		}
 		if next := cmp.Or(old, replay).group; !bytes.Equal(next, group) || max(len(olds), len(news)) >= maxUnmatched {
-			if err := matchRest(olds, news, equal, pair); err != nil {
-				return err
-			}
+			matchRest(olds, news, equal, pair)
 			group = next
 			olds = nil
 			news = nil
@@ -153,9 +152,7 @@ func match(deployed, replayed iter.Seq[*row], equal func(a, b *row) bool, pair f
 		case replay == nil:
 			olds = append(olds, old)
 		default:
-			if err := pair(old, replay); err != nil {
-				return err
-			}
+			pair(old, replay)
 		}
 		if old != nil {
 			a, _ = nextOld()
@@ -164,11 +161,11 @@ func match(deployed, replayed iter.Seq[*row], equal func(a, b *row) bool, pair f
 			b, _ = nextNew()
 		}
 	}
-	return matchRest(olds, news, equal, pair)
+	matchRest(olds, news, equal, pair)
 }
 
 // matchRest pairs the rows of a group whose bytes differ.
-func matchRest(olds, news []*row, equal func(a, b *row) bool, pair func(deployed, replayed *row) error) error {
+func matchRest(olds, news []*row, equal func(a, b *row) bool, pair func(deployed, replayed *row)) {
 	var unequal []*row
 	for _, old := range olds {
 		i := slices.IndexFunc(news, func(replay *row) bool { return equal(old, replay) })
@@ -176,17 +173,12 @@ func matchRest(olds, news []*row, equal func(a, b *row) bool, pair func(deployed
 			unequal = append(unequal, old)
 			continue
 		}
-		if err := pair(old, news[i]); err != nil {
-			return err
-		}
+		pair(old, news[i])
 		news = slices.Delete(news, i, i+1)
 	}
 	both := max(len(unequal), len(news))
 	unequal, news = append(unequal, make([]*row, both-len(unequal))...), append(news, make([]*row, both-len(news))...)
 	for i := range both {
-		if err := pair(unequal[i], news[i]); err != nil {
-			return err
-		}
+		pair(unequal[i], news[i])
 	}
-	return nil
 }
