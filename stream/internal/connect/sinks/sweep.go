@@ -114,13 +114,9 @@ func (w *writer) sweep(ctx context.Context, cluster string, checkpoints []checkp
 
 // eachBatchFrom passes a partition's committed records to each, from an offset up to the current end.
 func (w *writer) eachBatchFrom(ctx context.Context, p client.Partition, from int64, each func([]plan.Record) error) error {
-	end, err := w.cfg.Client.ListOffset(ctx, p, client.LatestOffset)
-	if err != nil {
-		return err
-	}
 	var batch []plan.Record
 	size := 0
-	err = w.cfg.Client.ReadRange(ctx, p, from, end, true, func(r *plan.Record) error {
+	err := w.cfg.Client.ReadCommitted(ctx, p, from, client.LatestOffset, func(r *plan.Record) error {
 		batch = append(batch, cloneRecord(*r))
 		size += len(r.Key) + len(r.Value)
 		if len(batch) < maxBatch && size < sweepBatchBytes {

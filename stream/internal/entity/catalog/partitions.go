@@ -144,11 +144,8 @@ func RecordSplit(ctx context.Context, c *client.Client, entity string, from, to 
 func EachInherited(ctx context.Context, c *client.Client, lineage checkpoint.Lineage, p client.Partition, each func(*plan.Record) error) error {
 	for _, leg := range lineage.Ancestors(p.Partition) {
 		ancestor := client.Partition{Topic: p.Topic, Partition: leg.Partition(p.Partition)}
-		start, err := c.ListOffset(ctx, ancestor, client.EarliestOffset) // read what is left: the ancestor's own task reports lost events
-		if err != nil {
-			return err
-		}
-		err = c.ReadRange(ctx, ancestor, start, leg.End, true, func(r *plan.Record) error {
+		// Read what is left. The ancestor's own task reports lost events.
+		err := c.ReadCommitted(ctx, ancestor, 0, leg.End, func(r *plan.Record) error {
 			if !isEvent(r) || client.PartitionOf(r.Key, lineage.Partitions()) != p.Partition {
 				return nil
 			}

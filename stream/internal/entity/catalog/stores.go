@@ -2,8 +2,8 @@ package catalog
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -82,13 +82,12 @@ func hasRecordedEvents(ctx context.Context, c *client.Client, entity string) (fo
 	if err != nil || topics[name] == nil {
 		return false, err
 	}
-	errEnough := errors.New("one record is enough")
 	for _, p := range topics[name].All() {
 		err := c.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
 			found = found || r.Transactional
-			return errEnough
+			return io.EOF // one record is enough
 		})
-		if err != nil && !errors.Is(err, errEnough) {
+		if err != nil {
 			return false, err
 		}
 	}
