@@ -112,16 +112,18 @@ func amend(ctx context.Context, c *client.Client, owner string, change func(*Ide
 const NoTopic = "none"
 
 // Identify returns the identity of the topics that exist now. The ID of a missing topic is "".
-func (o Original) Identify(ctx context.Context, c *client.Client) (now Identity, err error) {
+func (o Original) Identify(ctx context.Context, c *client.Client) (Identity, error) {
 	catalog := entityinfo.Catalog.Of(o.Owner)
 	topics, err := c.Topics(ctx, o.Topic, catalog)
-	if t := topics[o.Topic]; t != nil {
-		now.TopicID = plantopic.TopicID(t.ID)
+	return Identity{TopicID: idOf(topics[o.Topic]), CatalogID: idOf(topics[catalog])}, err
+}
+
+// idOf returns a topic's ID as a catalog stores it, or "" if t is nil.
+func idOf(t *client.Topic) string {
+	if t == nil {
+		return ""
 	}
-	if t := topics[catalog]; t != nil {
-		now.CatalogID = plantopic.TopicID(t.ID)
-	}
-	return now, err
+	return plantopic.TopicID(t.ID)
 }
 
 // Recorded returns the catalog's entry and the topic's recorded ID. The ID is "" if the topic is new, was last used by

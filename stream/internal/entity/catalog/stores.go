@@ -9,7 +9,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
-	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // StoreIDs holds the IDs of the topics in which an entity remembers its commands and its pending work.
@@ -21,13 +20,8 @@ type StoreIDs struct {
 
 func currentStores(ctx context.Context, c *client.Client, entity string) (StoreIDs, error) {
 	topics, err := c.NeededTopics(ctx, entityinfo.Outcomes.Of(entity), entityinfo.Decided.Of(entity), entityinfo.Pending.Of(entity))
-	idOf := func(p entityinfo.Part) string {
-		if t := topics[p.Of(entity)]; t != nil {
-			return plantopic.TopicID(t.ID)
-		}
-		return ""
-	}
-	return StoreIDs{Outcomes: idOf(entityinfo.Outcomes), Decided: idOf(entityinfo.Decided), Pending: idOf(entityinfo.Pending)}, err
+	of := func(p entityinfo.Part) string { return idOf(topics[p.Of(entity)]) }
+	return StoreIDs{Outcomes: of(entityinfo.Outcomes), Decided: of(entityinfo.Decided), Pending: of(entityinfo.Pending)}, err
 }
 
 // RecordStores adds the current [StoreIDs] to an entity's catalog.
