@@ -261,11 +261,14 @@ func (b *standby) followOnce(ctx context.Context) error {
 	}
 	ticker := time.NewTicker(standbyInterval)
 	defer ticker.Stop()
-	if err := b.keepDue(b.set.cfg.Worker.Now()); err != nil {
-		return err
-	}
-	b.tell()
-	for !b.set.cfg.IsHalted() {
+	for {
+		if err := b.keepDue(b.set.cfg.Worker.Now()); err != nil {
+			return err
+		}
+		b.tell()
+		if b.set.cfg.IsHalted() {
+			return nil
+		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -286,12 +289,7 @@ func (b *standby) followOnce(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := b.keepDue(b.set.cfg.Worker.Now()); err != nil {
-			return err
-		}
-		b.tell()
 	}
-	return nil
 }
 
 // apply applies fetched records. It checks ctx between chunks, because a task may wait for the stores.
@@ -401,13 +399,17 @@ func (b *standby) tell() {
 	}
 }
 
+// all returns the current standbys, sorted by task.
+func (s *Set) all() []*standby {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.SortedFunc(maps.Values(s.copies), func(a, b *standby) int { return assign.CompareTasks(a.id, b.id) })
+}
+
 // AreWarm reports whether all standbys have restored their stores, and are each at most AcceptableLag offsets behind.
 // It returns true if there are no standbys.
 func (s *Set) AreWarm() bool {
-	s.mu.Lock()
-	copies := slices.Collect(maps.Values(s.copies))
-	s.mu.Unlock()
-	return !slices.ContainsFunc(copies, func(b *standby) bool {
+	return !slices.ContainsFunc(s.all(), func(b *standby) bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		return !b.warm
@@ -417,10 +419,7 @@ func (s *Set) AreWarm() bool {
 // Checkpoint makes the standbys checkpoint their stores, one after the other, until ctx ends. A promotion has to write out
 // all rows that have arrived since the last checkpoint, so a call shortly before a handover shortens the pause.
 func (s *Set) Checkpoint(ctx context.Context) {
-	s.mu.Lock()
-	copies := slices.Collect(maps.Values(s.copies))
-	s.mu.Unlock()
-	for _, b := range copies {
+	for _, b := range s.all() {
 		handled := make(chan struct{})
 		select {
 		case b.checkpoints <- handled:
@@ -434,15 +433,11 @@ func (s *Set) Checkpoint(ctx context.Context) {
 // Following returns the standbys' health, sorted by task, and each standby's changelog offsets, summed over its
 // stores.
 func (s *Set) Following() (health []report.StandbyHealth, reached map[plan.TaskID]uint64) {
-	s.mu.Lock()
-	copies := maps.Clone(s.copies)
-	s.mu.Unlock()
 	reached = make(map[plan.TaskID]uint64)
-	for _, id := range slices.SortedFunc(maps.Keys(copies), assign.CompareTasks) {
-		b := copies[id]
+	for _, b := range s.all() {
 		b.mu.Lock()
 		health = append(health, b.health)
-		reached[id] = b.held
+		reached[b.id] = b.held
 		b.mu.Unlock()
 	}
 	return health, reached
