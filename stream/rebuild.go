@@ -200,15 +200,12 @@ func (a *App) rebuildQueries(store string) *query.Service {
 // whether that happened before ctx ended.
 func (r *rebuildRun) awaitChangelogs(ctx context.Context) bool {
 	const interval = 20 * time.Millisecond
-	for !r.supervisor.HasCaughtUp() {
-		if p := r.app.process.Load(); p != nil && p.Startup.IsSettled() {
-			break
-		}
-		if !pause.For(ctx, interval) {
-			return false
+	for range pause.Every(ctx, interval) {
+		if p := r.app.process.Load(); r.supervisor.HasCaughtUp() || (p != nil && p.Startup.IsSettled()) {
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 // run runs the rebuild until the serving program has been replaced, or until ctx ends.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
 )
 
@@ -28,8 +29,7 @@ const (
 type LivenessListener struct {
 	listener net.Listener
 	token    string
-	stop     context.CancelFunc
-	wait     sync.WaitGroup
+	stop     func() // see background.Go
 }
 
 // newLivenessListener listens at HOST:PORT.
@@ -38,9 +38,8 @@ func newLivenessListener(address string) (*LivenessListener, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	l := &LivenessListener{listener: listener, token: rand.Text(), stop: stop}
-	l.wait.Go(func() { l.accept(ctx) })
+	l := &LivenessListener{listener: listener, token: rand.Text()}
+	l.stop = background.Go(context.Background(), l.accept)
 	return l, nil
 }
 
@@ -53,10 +52,11 @@ func (l *LivenessListener) Endpoint() livenessEndpoint {
 func (l *LivenessListener) Close() {
 	_ = l.listener.Close() // fails only if it is closed already
 	l.stop()
-	l.wait.Wait()
 }
 
 func (l *LivenessListener) accept(ctx context.Context) {
+	var serving sync.WaitGroup
+	defer serving.Wait()
 	watchers := make(chan struct{}, maxWatchers)
 	for ctx.Err() == nil {
 		conn, err := l.listener.Accept()
@@ -66,7 +66,7 @@ func (l *LivenessListener) accept(ctx context.Context) {
 		}
 		select {
 		case watchers <- struct{}{}:
-			l.wait.Go(func() {
+			serving.Go(func() {
 				_, _ = io.WriteString(conn, l.token) // if the write fails, hold will fail too and close the connection
 				hold(ctx, conn)
 				<-watchers

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/stream/internal/engine/assign"
 )
 
 // connectTimeout limits the time for a connection and its greeting.
@@ -17,9 +18,7 @@ const connectTimeout = 5 * time.Second
 
 // livenessEndpoint identifies a [LivenessListener]. The token isn't secret. It only distinguishes the listener from
 // others that reuse its address.
-type livenessEndpoint struct {
-	Address, Token string
-}
+type livenessEndpoint assign.Endpoint
 
 // Answers reports whether the listener answers before ctx ends.
 func (e livenessEndpoint) Answers(ctx context.Context) bool {
