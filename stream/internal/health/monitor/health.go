@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -27,12 +28,9 @@ func (m *Monitor) Health() report.Health {
 
 func (m *Monitor) taskHealth(id plan.TaskID) report.TaskHealth {
 	m.mu.RLock()
-	t := report.TaskHealth{Task: id.String(), Failure: m.failures[id]}
+	t := report.TaskHealth{Task: id.String(), Failure: m.failures[id], Restores: m.restoresOf(id)}
 	r := m.running[id]
 	t.Stuck = slices.ContainsFunc(m.stalls, func(s symptom.Stall) bool { return s.Task == id && s.Place == symptom.InTask })
-	for _, store := range slices.Sorted(maps.Keys(m.restores[id])) {
-		t.Restores = append(t.Restores, m.restores[id][store])
-	}
 	m.mu.RUnlock()
 	if r != nil {
 		t.Running = true
@@ -47,6 +45,11 @@ func (m *Monitor) taskHealth(id plan.TaskID) report.TaskHealth {
 		t.Lag += in.Lag
 	}
 	return t
+}
+
+// restoresOf returns the progress of a task's restores, sorted by store. The caller must hold m.mu.
+func (m *Monitor) restoresOf(id plan.TaskID) []report.RestoreProgress {
+	return slices.SortedFunc(maps.Values(m.restores[id]), func(a, b report.RestoreProgress) int { return cmp.Compare(a.Store, b.Store) })
 }
 
 // RestoredOffsets returns the number of changelog offsets that the restores in progress have applied.

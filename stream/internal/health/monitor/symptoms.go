@@ -97,10 +97,7 @@ func (w *watch) work(now time.Time) *symptom.Process {
 		DeployWait: w.deployWait, Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets, AwaitsProducers: len(w.reported[silentBrokers]) > 0,
 	}
 	for _, id := range w.owned {
-		t := symptom.Task{ID: id, Failure: w.failures[id]}
-		for _, store := range slices.Sorted(maps.Keys(w.restores[id])) {
-			t.Restores = append(t.Restores, w.restores[id][store])
-		}
+		t := symptom.Task{ID: id, Failure: w.failures[id], Restores: w.restoresOf(id)}
 		for _, s := range w.cfg.Plan.Of(id).Sources {
 			t.Topics = append(t.Topics, s.FullName(w.cfg.App))
 		}
