@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -53,42 +52,34 @@ type browsing struct {
 	cursor *Row
 }
 
-// store serves a page of [status.Rows], collected from the processes that own the store's partitions.
-func (q *Service) store(w http.ResponseWriter, r *http.Request) {
-	var rows status.Rows
-	b, err := newBrowsing(q.cfg.Plan, r.URL.Query())
-	if err == nil {
-		rows, err = b.read(r.Context(), q)
-	}
+// store returns a page of [status.Rows], collected from the processes that own the store's partitions.
+func (q *Service) store(ctx context.Context, parameters url.Values) (any, error) {
+	b, err := q.newBrowsing(parameters)
 	if err != nil {
-		q.fail(w, err)
-		return
+		return nil, err
 	}
-	q.answer(w, http.StatusOK, rows)
+	return b.read(ctx, q)
 }
 
-func newBrowsing(p *plan.Physical, parameters url.Values) (*browsing, error) {
+func (q *Service) newBrowsing(parameters url.Values) (*browsing, error) {
 	name := parameters.Get("name")
-	for i := range p.SubTopologies {
-		sub := &p.SubTopologies[i]
-		at := slices.IndexFunc(sub.Stores, func(s state.Spec) bool { return s.Name == name })
-		if at < 0 {
-			continue
-		}
-		b := &browsing{sub: sub, spec: sub.Stores[at], format: sub.RowFormat(name), prefix: parameters.Get("prefix"), to: math.MaxInt64 - 1}
-		b.slices = slicing.Of(sub, name)
-		for _, o := range sub.Operators {
-			if o.Store == name && o.Windows != nil {
-				b.calendar = o.Windows.Calendar
-			}
-		}
-		if err := b.parse(parameters); err != nil {
-			return nil, fmt.Errorf("%w: %w", errParameter, err)
-		}
-		b.narrow()
-		return b, nil
+	store, exists := q.stores[name]
+	if !exists {
+		return nil, fmt.Errorf("%w: %q", ErrNoStore, name)
 	}
-	return nil, fmt.Errorf("%w: %q", ErrNoStore, name)
+	sub := &q.cfg.Plan.SubTopologies[store.sub]
+	b := &browsing{sub: sub, spec: store.spec, format: sub.RowFormat(name), prefix: parameters.Get("prefix"), to: math.MaxInt64 - 1}
+	b.slices = slicing.Of(sub, name)
+	for _, o := range sub.Operators {
+		if o.Store == name && o.Windows != nil {
+			b.calendar = o.Windows.Calendar
+		}
+	}
+	if err := b.parse(parameters); err != nil {
+		return nil, fmt.Errorf("%w: %w", errParameter, err)
+	}
+	b.narrow()
+	return b, nil
 }
 
 func (b *browsing) parse(parameters url.Values) (err error) {

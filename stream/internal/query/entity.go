@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
@@ -26,17 +25,9 @@ type entityReader struct {
 	sub  *plan.SubTopology
 }
 
-// entity answers with a status.EntityKey.
-func (q *Service) entity(w http.ResponseWriter, r *http.Request) {
-	out, err := q.readEntity(r.Context(), r.URL.Query())
-	if err != nil {
-		q.fail(w, err)
-		return
-	}
-	q.answer(w, http.StatusOK, out)
-}
-
-func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out status.EntityKey, err error) {
+// entity returns a [status.EntityKey].
+func (q *Service) entity(ctx context.Context, parameters url.Values) (any, error) {
+	out := &status.EntityKey{}
 	e := entityReader{Service: q, name: parameters.Get("name")}
 	key := parameters.Get("key")
 	if history := q.stores[entityinfo.History.Of(e.name)]; history.spec.Kind == state.Events {
@@ -61,8 +52,8 @@ func (q *Service) readEntity(ctx context.Context, parameters url.Values) (out st
 	}
 	partition := client.PartitionOf([]byte(key), q.counts[e.sub.ID])
 	return out, cmp.Or(
-		e.readEvents(ctx, partition, key, before, &out), e.readState(ctx, partition, key, &out),
-		e.readPending(ctx, partition, key, &out), e.readOutcomes(ctx, partition, key, parameters["id"], &out),
+		e.readEvents(ctx, partition, key, before, out), e.readState(ctx, partition, key, out),
+		e.readPending(ctx, partition, key, out), e.readOutcomes(ctx, partition, key, parameters["id"], out),
 	)
 }
 

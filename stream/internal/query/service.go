@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -159,12 +160,12 @@ func (q *Service) serve(listener net.Listener) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+rowsPath, q.rows)
 	mux.HandleFunc("GET "+status.HealthPath, q.health)
-	mux.HandleFunc("GET "+status.StatusPath, q.status)
+	mux.HandleFunc("GET "+status.StatusPath, q.answering(q.status))
 	mux.HandleFunc("GET "+status.SamplesPath, q.samples)
-	mux.HandleFunc("GET "+status.StorePath, q.store)
+	mux.HandleFunc("GET "+status.StorePath, q.answering(q.store))
 	mux.HandleFunc("GET "+status.SurveyPath, q.survey)
 	mux.HandleFunc("GET "+status.ResultsPath, q.results)
-	mux.HandleFunc("GET "+status.EntityPath, q.entity)
+	mux.HandleFunc("GET "+status.EntityPath, q.answering(q.entity))
 	mux.HandleFunc("GET "+rescue.CopyPath, q.serveCopy)
 	mux.HandleFunc("GET "+entrancePath, q.entrance)
 	serveProfiles(mux)
@@ -259,6 +260,18 @@ func (q *Service) forPeer(ctx context.Context, req Request) (Page, error) {
 		return page, &report.NotOwnerError{Task: req.Task, Address: q.ownerElsewhere(ctx, req.Task)}
 	}
 	return page, err
+}
+
+// answering returns a handler that answers with the result of read, or with its error.
+func (q *Service) answering(read func(ctx context.Context, parameters url.Values) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		body, err := read(r.Context(), r.URL.Query())
+		if err != nil {
+			q.fail(w, err)
+			return
+		}
+		q.answer(w, http.StatusOK, body)
+	}
 }
 
 // fail answers with an error.

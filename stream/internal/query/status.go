@@ -1,15 +1,17 @@
 package query
 
 import (
+	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
 )
 
-// status answers with a status.Status.
-func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
+// status returns a [status.Status].
+func (q *Service) status(context.Context, url.Values) (any, error) {
 	h := q.cfg.Health()
 	out := &status.Status{
 		App: h.App, Process: q.cfg.Process(), State: h.State.String(), Paused: h.Paused, Problems: h.Problems, CatchUp: h.CatchUp, Rebuild: h.Rebuild,
@@ -29,14 +31,11 @@ func (q *Service) status(w http.ResponseWriter, _ *http.Request) {
 		out.LastError = shortError(e.Message)
 		out.LastErrorTime = e.Time
 	}
-	if err := q.cfg.Monitor.AddFigures(out); err != nil {
-		q.fail(w, err)
-		return
-	}
+	err := q.cfg.Monitor.AddFigures(out)
 	if q.withholdsRecords() {
 		out.Withhold()
 	}
-	q.answer(w, http.StatusOK, out)
+	return out, err
 }
 
 // shortError cuts the text of an error, which can quote a large record.
