@@ -25,10 +25,7 @@ func (s *session) Note(key string, value []byte) error {
 // Notes implements source.Output.
 func (s *session) Notes() (map[string][]byte, error) {
 	notes := map[string][]byte{}
-	return notes, s.do(func() error {
-		if s.open.needsCheckpoint {
-			return errNoCheckpoint
-		}
+	return notes, s.doAtCheckpoint(func() error {
 		if err := s.commit(); err != nil { // the read would otherwise wait for our own transaction
 			return err
 		}

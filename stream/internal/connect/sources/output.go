@@ -163,14 +163,7 @@ func (s *session) storePosition(position []byte) {
 }
 
 // Commit implements source.Output.
-func (s *session) Commit() error {
-	return s.do(func() error {
-		if s.open.needsCheckpoint {
-			return errNoCheckpoint
-		}
-		return s.commit()
-	})
-}
+func (s *session) Commit() error { return s.doAtCheckpoint(s.commit) }
 
 // CaughtUp implements source.Output.
 func (s *session) CaughtUp(asOf time.Time) error {
@@ -182,10 +175,7 @@ func (s *session) CaughtUp(asOf time.Time) error {
 // caughtUpUntil notes that the source has emitted all input up to the given time. That time is published once the
 // records are committed.
 func (s *session) caughtUpUntil(until int64) error {
-	return s.do(func() error {
-		if s.open.needsCheckpoint {
-			return errNoCheckpoint
-		}
+	return s.doAtCheckpoint(func() error {
 		if err := s.endSnapshot(); err != nil {
 			return err
 		}

@@ -214,6 +214,16 @@ func (s *session) do(step func() error) error {
 	return err
 }
 
+// doAtCheckpoint is like do, for a step that is only allowed while no record follows the last checkpoint.
+func (s *session) doAtCheckpoint(step func() error) error {
+	return s.do(func() error {
+		if s.open.needsCheckpoint {
+			return errNoCheckpoint
+		}
+		return step()
+	})
+}
+
 // waitIfPaused follows [Sources.Pause]. It commits first, because a save can't copy a topic that has an open transaction.
 func (s *session) waitIfPaused() {
 	resumed := s.resumed.Load()
