@@ -35,9 +35,10 @@ import (
 //   - Before a message for the same key that is too late, because its [inputTime] is at or after the deadline.
 type agent struct {
 	*operator
-	c     *topology.ProcessorContext
-	ctx   plan.Context
-	store plan.Store
+	c   *topology.ProcessorContext
+	ctx plan.Context
+	// store holds the pending work. The other three are the task's parts of the operator's stores.
+	store, history, recentOutcomes, keptOutcomes plan.Store
 	// tracer is nil unless tracing is enabled.
 	tracer plan.Tracer
 
@@ -79,15 +80,24 @@ func (op *operator) pendingStore() *rawStore {
 	return store
 }
 
-func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.Context) (_ plan.Agent, err error) {
+func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.Context) (plan.Agent, error) {
 	a := &agent{operator: op, c: c, ctx: ctx, tracer: ctx.Tracer(), due: newIndex("due"), unloadable: map[string]error{}}
 	a.audit.budget = &rateBudget{now: ctx.WallTime}
 	if ctx.Testing() {
 		a.audit.budget = testBudget{}
 	}
-	a.store, err = op.pending.In(c)
-	if err != nil {
-		return nil, err
+	var failed error
+	open := func(s *rawStore) plan.Store {
+		store, err := s.In(c)
+		failed = cmp.Or(failed, err)
+		return store
+	}
+	a.store = open(op.pending)
+	a.history = open(op.def.history)
+	a.recentOutcomes = open(op.outcomes)
+	a.keptOutcomes = open(op.decided)
+	if failed != nil {
+		return nil, failed
 	}
 	if err := a.openParking(); err != nil {
 		return nil, err

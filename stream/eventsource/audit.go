@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/entity/deep"
 )
 
@@ -30,7 +29,6 @@ type stateCheck struct {
 	key     string
 	version int64
 	cached  json.RawMessage
-	history state.Reader
 	fresh   snapshot
 }
 
@@ -45,7 +43,7 @@ func (h *handling) offerToAudit(s *snapshot) error {
 		return nil
 	}
 	h.audit.budget.spend(len(encoded.json))
-	h.audit.running = &stateCheck{key: h.key, version: s.Version, cached: encoded.json, history: h.history}
+	h.audit.running = &stateCheck{key: h.key, version: s.Version, cached: encoded.json}
 	return h.continueAudit()
 }
 
@@ -61,7 +59,7 @@ func (a *agent) continueAudit() error {
 		if a.audit.budget.isSpent() {
 			return nil
 		}
-		err = c.applyNext(a.def, a.audit.budget)
+		err = a.applyNext(c)
 	}
 	if err == nil {
 		err = a.def.checkDrift(c.cached, c.fresh.State)
@@ -94,17 +92,18 @@ func (a *agent) reportDrift(key string, version int64, difference error) error {
 	return a.storeEpoch()
 }
 
-func (c *stateCheck) applyNext(d *definition, budget auditBudget) error {
+// applyNext folds a check's next event.
+func (a *agent) applyNext(c *stateCheck) error {
 	next := c.fresh.Version + 1
-	encoded, found, err := c.history.Get(nil, eventKey(c.key, next))
+	encoded, found, err := a.history.Get(nil, eventKey(c.key, next))
 	if err != nil { // a store's error stops the task, and the audit with it
 		return err
 	}
 	if !found {
-		return d.missing(c.key, next)
+		return a.def.missing(c.key, next)
 	}
-	budget.spend(len(encoded))
-	err = c.fresh.applyStored(d, encoded)
+	a.audit.budget.spend(len(encoded))
+	err = c.fresh.applyStored(a.def, encoded)
 	if err != nil && !errors.Is(err, ErrNotUnderstood) { // don't quote a panic, which may contain values
 		return fmt.Errorf("a fresh fold fails at event %d, and Client.StateAt will return the error", next)
 	}

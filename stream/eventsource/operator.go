@@ -31,7 +31,6 @@ type handling struct {
 	now time.Time
 	// input is the [inputTime] that the decision's messages inherit.
 	input    time.Time
-	history  plan.Store
 	remember outcomes
 
 	// fingerprint is the message's hash, used to recognize a retry. first is the outcome already stored for the message's
@@ -51,14 +50,7 @@ func (a *agent) begin(key string, m *message, now time.Time) (h *handling, err e
 		return nil, err
 	}
 	h = &handling{agent: a, key: key, message: m, now: now, input: now}
-	h.history, err = a.def.history.In(a.c)
-	if err != nil {
-		return nil, err
-	}
-	store, err := a.outcomes.In(a.c)
-	if err == nil {
-		h.remember, err = openOutcomes(a.c, store, h.history)
-	}
+	h.remember, err = openOutcomes(a.c, a.recentOutcomes, a.history)
 	return h, a.c.Fail(err) // the message isn't at fault, so bypass the error policy
 }
 

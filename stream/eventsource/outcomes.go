@@ -85,11 +85,7 @@ func (h *handling) findOutcome() (*outcome, error) {
 	if err != nil || decided {
 		return first, err
 	}
-	store, err := h.decided.In(h.c)
-	if err != nil {
-		return nil, err
-	}
-	row, found, err := store.Get(nil, entityinfo.AppendOutcomeKey(nil, h.key, h.message.ID))
+	row, found, err := h.keptOutcomes.Get(nil, entityinfo.AppendOutcomeKey(nil, h.key, h.message.ID))
 	if err != nil || !found {
 		return first, err
 	}
@@ -105,12 +101,8 @@ func (h *handling) findOutcome() (*outcome, error) {
 
 // keepOutcome permanently stores the outcome of a command sent by a stream.
 func (h *handling) keepOutcome(first outcome) error {
-	store, err := h.decided.In(h.c)
-	if err != nil {
-		return err
-	}
 	row, err := json.Marshal(&first)
-	return cmp.Or(err, store.Put(entityinfo.AppendOutcomeKey(nil, h.key, h.message.ID), row, h.remember.now))
+	return cmp.Or(err, h.keptOutcomes.Put(entityinfo.AppendOutcomeKey(nil, h.key, h.message.ID), row, h.remember.now))
 }
 
 // metadataKey identifies the row that holds the two generations' start times, 8 bytes each.
