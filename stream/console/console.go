@@ -83,7 +83,7 @@ func New(p *topology.Plan, cfg stream.Config, options Options) (*Console, error)
 		Visitor: visitor, Prefix: strings.TrimSuffix(options.Prefix, "/"), Secret: sharedSecret(cfg.Query.Token),
 		ExcludeTopics: options.ExcludeTopics, Apps: query.Port(cfg.Query).Credentials(), Logger: cfg.Logger,
 		Schemas: physical.SchemaConverter(cfg.SchemaRegistry), RollupApp: rollupApp(physical, cfg.AppID),
-		OwnOutputs: map[string][]string{cfg.AppID: deploy.NewManifest(physical, cfg.AppID, nil).PureOutputs()},
+		Program: deploy.NewManifest(physical, cfg.AppID, nil),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("console: %w", err)

@@ -142,10 +142,18 @@ func (r *request) appWithRecords(ctx context.Context) (*app, error) {
 
 var errNoProcess = statusError{http.StatusServiceUnavailable, "none of the app's processes is responding: check the Tasks tab"}
 
+// programOf returns the plan of the program that serves the console, or nil if app is another app.
+func (s *session) programOf(app string) *deploy.Manifest {
+	if program := s.console.cfg.Program; program != nil && program.App == app {
+		return program
+	}
+	return nil
+}
+
 // withScope returns a context for the topics that an app has named in its plan or through its query ports. The visitor may
 // have more permissions than the app, which could name any topic.
 func (s *session) withScope(ctx context.Context, app string) (context.Context, error) {
-	limits, err := scope.Load(ctx, s.client, app, scope.Named{})
+	limits, err := scope.Load(ctx, s.client, app, scope.Named{Program: s.programOf(app)})
 	return client.WithScope(ctx, func(accesses ...client.Access) error {
 		for _, a := range accesses {
 			changesTopic := a.Resource == kmsg.ACLResourceTypeTopic && a.Operation != kmsg.ACLOperationRead
@@ -373,7 +381,11 @@ func (s *session) accessTo(ctx context.Context, app string, topics []string) (ac
 	if len(topics) > maxGraphParts || slices.ContainsFunc(topics, s.console.excludes) {
 		return seeTasks, nil, nil
 	}
-	switch describe, unreadable, err := s.client.TopicAccess(ctx, topics, s.console.cfg.OwnOutputs[app]); {
+	var ownOutputs []string
+	if program := s.programOf(app); program != nil {
+		ownOutputs = program.PureOutputs()
+	}
+	switch describe, unreadable, err := s.client.TopicAccess(ctx, topics, ownOutputs); {
 	case !describe:
 		return seeTasks, nil, err
 	case len(unreadable) > 0:

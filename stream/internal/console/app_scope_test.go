@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -11,7 +12,23 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
+
+// No ACL says what a super user's app may read, but its own console knows the program.
+func TestSuperUsersAppSeesItsOwnDeadLetters(t *testing.T) {
+	t.Parallel()
+	a := newFixture(t, brokertest.Set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+		brokertest.Set("super.users", "User:ANONYMOUS")).newRevenue("payouts")
+	a.start()
+	a.sell("Atlantis", "JPY", time.Now())
+	a.until("/api/apps/revenue/dead-letters", "no ACL shows that a user of the app may read sales-failed")
+
+	built, err := a.topology(time.Minute).Build()
+	must(t, err)
+	own := fixtureWith(t, a.bootstrap, func(c *Console) { c.cfg.Program = deploy.NewManifest(plan.Open(built), "revenue", nil) })
+	own.until("/apps/revenue/dead-letters", "Atlantis")
+}
 
 // An administrator visits the pages of an app whose process claims another team's entity and dead letters.
 func TestAnAppCannotClaimForeignTopics(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 // Config configures a [Console].
@@ -39,9 +40,9 @@ type Config struct {
 	Schemas plan.SchemaConverter
 	// RollupApp, if set, makes that app's Rollups page the home page instead of the overview.
 	RollupApp string
-	// OwnOutputs is set if an app serves the console with its own permissions, and maps the app's ID to the topics that it only
-	// writes. Visitors see that app's records even though the app may not read those topics.
-	OwnOutputs map[string][]string
+	// Program is set if an app serves the console with its own permissions. Visitors see that app's records even though the app may
+	// only write its outputs, and its topics count as named by the operator (see package scope).
+	Program *deploy.Manifest
 	// Open allows unauthenticated visitors from non-loopback addresses.
 	Open bool
 	// Prefix is the path under which the console is mounted, such as "/admin/leat". Requests must still contain it. Default:
