@@ -10,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
@@ -26,7 +25,7 @@ type batches struct {
 	reader      io.ReaderAt
 	size        int64
 	headersOnly bool
-	state       state
+	decode      decoder // nil for ordinary topics
 	buffer      []byte
 }
 
@@ -134,26 +133,17 @@ func (d *batches) batch(b record.Batch, position int64) error {
 
 func (d *batches) record(b record.Batch, r *record.Record) {
 	fields := []field{{"offset", r.Offset}, {"timestamp", timestamp(r.Timestamp)}}
-	kind := "record"
-	switch {
-	case b.IsControl():
-		kind = "control"
-		fields = append(fields, control(r)...)
-	default:
-		if d.state == metadataState {
-			metadata.Redact(r.Value) // hide credentials, because dumps end up in bug reports
-		}
-		decoded, err := d.state.decode(r)
-		switch {
-		case err != nil:
-			fields = append(fields, field{"undecoded", err.Error()}, field{"key", r.Key}, field{"value", r.Value})
-		case decoded != nil:
-			kind = "state"
-			fields = append(fields, decoded...)
-		default:
-			fields = append(fields, field{"key", r.Key}, field{"value", r.Value})
+	kind, content := "record", []field{{"key", r.Key}, {"value", r.Value}}
+	if b.IsControl() {
+		kind, content = "control", control(r)
+	} else if d.decode != nil {
+		if decoded, err := d.decode(r); err != nil {
+			fields = append(fields, field{"undecoded", err.Error()})
+		} else {
+			kind, content = "state", decoded
 		}
 	}
+	fields = append(fields, content...)
 	if len(r.Headers) > 0 {
 		fields = append(fields, d.headers(r.Headers))
 	}

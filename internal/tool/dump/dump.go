@@ -46,9 +46,11 @@ func File(w io.Writer, path string, file io.ReaderAt, size int64, options Option
 	name := filepath.Base(path)
 	switch filepath.Ext(name) {
 	case ".log", ".checkpoint":
-		d := batches{printer: p, reader: file, size: size, headersOnly: options.HeadersOnly, state: stateOf(filepath.Base(filepath.Dir(path)))}
+		d := batches{printer: p, reader: file, size: size, headersOnly: options.HeadersOnly}
 		if filepath.Ext(name) == ".checkpoint" {
-			d.state = metadataState
+			d.decode = decodeMetadata
+		} else if topic, _, ok := strings.CutLast(filepath.Base(filepath.Dir(path)), "-"); ok {
+			d.decode = decoders[topic]
 		}
 		err = d.run()
 	case ".index":

@@ -5,55 +5,29 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// state selects the decoder for the records of a topic.
-type state int
+// decoder returns the fields of a record in an internal topic.
+type decoder func(*record.Record) ([]field, error)
 
-const (
-	noState       state = iota // ordinary topics
-	offsetsState               // __consumer_offsets
-	transactState              // __transaction_state
-	metadataState              // __cluster_metadata
-)
-
-// stateOf returns the decoder for a partition's directory.
-func stateOf(folder string) state {
-	i := strings.LastIndexByte(folder, '-')
-	if i < 0 {
-		return noState
-	}
-	switch folder[:i] {
-	case "__consumer_offsets":
-		return offsetsState
-	case "__transaction_state":
-		return transactState
-	case "__cluster_metadata":
-		return metadataState
-	}
-	return noState
+var decoders = map[string]decoder{
+	metadata.OffsetsTopic:      decodeOffsets,
+	metadata.TransactionsTopic: decodeTransaction,
+	metadata.ClusterTopic:      decodeMetadata,
 }
 
-// decode returns the fields of a state record, or nil for other records.
-func (s state) decode(r *record.Record) ([]field, error) {
-	switch s {
-	case offsetsState:
-		return decodeOffsets(r)
-	case transactState:
-		return decodeTransaction(r)
-	case metadataState:
-		if !json.Valid(r.Value) {
-			return nil, fmt.Errorf("metadata of %d bytes is not valid JSON", len(r.Value))
-		}
-		return []field{{"metadata", json.RawMessage(append([]byte(nil), r.Value...))}}, nil
+func decodeMetadata(r *record.Record) ([]field, error) {
+	metadata.Redact(r.Value) // hide credentials, because dumps end up in bug reports
+	if !json.Valid(r.Value) {
+		return nil, fmt.Errorf("metadata of %d bytes is not valid JSON", len(r.Value))
 	}
-	return nil, nil
+	return []field{{"metadata", json.RawMessage(bytes.Clone(r.Value))}}, nil
 }
 
 func decodeOffsets(r *record.Record) ([]field, error) {
@@ -147,11 +121,10 @@ func decodeTransaction(r *record.Record) ([]field, error) {
 // StateJSON returns a record of __consumer_offsets or __transaction_state as a JSON object. It returns nil for other
 // topics and for invalid records.
 func StateJSON(topic string, r *record.Record) []byte {
-	s := stateOf(topic + "-0")
-	if s != offsetsState && s != transactState {
+	if topic != metadata.OffsetsTopic && topic != metadata.TransactionsTopic {
 		return nil
 	}
-	fields, err := s.decode(r)
+	fields, err := decoders[topic](r)
 	if err != nil {
 		return nil
 	}
