@@ -65,10 +65,7 @@ func (d *batches) read(prefix []byte, position int64) (record.Batch, error) {
 	if size < record.HeaderSize || size > maxBatch || size > d.size-position {
 		return nil, fmt.Errorf("%w: at position %d: invalid batch size %d: %d bytes are left", ErrDamaged, position, size, d.size-position)
 	}
-	if int64(cap(d.buffer)) < size {
-		d.buffer = make([]byte, size)
-	}
-	d.buffer = d.buffer[:size]
+	d.buffer = slices.Grow(d.buffer[:0], int(size))[:size]
 	if _, err := d.reader.ReadAt(d.buffer, position); err != nil {
 		return nil, fmt.Errorf("read %d bytes at %d: %w", size, position, err)
 	}

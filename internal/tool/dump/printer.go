@@ -95,21 +95,16 @@ func text(v any) string {
 
 // jsonValue converts a value for JSON output. Bytes that are not valid UTF-8 become an object with base64.
 func jsonValue(v any) any {
-	switch v := v.(type) {
-	case []byte:
-		switch {
-		case v == nil:
-			return nil
-		case utf8.Valid(v):
-			return string(v)
-		}
-		return map[string]string{"base64": base64.StdEncoding.EncodeToString(v)}
-	case timestamp:
-		return int64(v)
-	case word:
-		return string(v)
+	switch b, isBytes := v.([]byte); {
+	case !isBytes:
+		return v
+	case b == nil:
+		return nil
+	case utf8.Valid(b):
+		return string(b)
+	default:
+		return map[string]string{"base64": base64.StdEncoding.EncodeToString(b)}
 	}
-	return v
 }
 
 // word is a string that text output shows without quotes.

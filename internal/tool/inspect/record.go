@@ -59,16 +59,13 @@ func textOrBytes(b []byte) (*string, []byte) {
 	if !utf8.Valid(b) {
 		return nil, b
 	}
-	s := string(b)
-	return &s, nil
+	return new(string(b)), nil
 }
 
-// recordLine is used for parsing a Record. It shadows the fields whose absence must be detected.
+// recordLine is used for parsing a Record. It shadows the value, whose absence must be detected.
 type recordLine struct {
 	Record
-	Partition *int32    `json:"partition"`
-	Timestamp *int64    `json:"timestamp"`
-	Value     valueJSON `json:"value"`
+	Value valueJSON `json:"value"`
 }
 
 // valueJSON distinguishes a null value from a missing one. Null deletes the key in a compacted topic, so a
@@ -87,7 +84,7 @@ func (v *valueJSON) UnmarshalJSON(b []byte) error {
 // ParseJSON parses a line written by AppendJSON. If the line omits them, the partition defaults to -1 and the
 // timestamp to now.
 func ParseJSON(line []byte, now int64) (r plan.Record, partition int32, err error) {
-	var v recordLine
+	v := recordLine{Record: Record{Partition: -1, Timestamp: now}}
 	d := json.NewDecoder(bytes.NewReader(line))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&v); err != nil {
@@ -99,18 +96,11 @@ func ParseJSON(line []byte, now int64) (r plan.Record, partition int32, err erro
 	if !v.Value.given && v.ValueBase64 == nil {
 		return r, -1, errors.New(`"value" is missing; null deletes the key in a compacted topic`)
 	}
-	r = plan.Record{Timestamp: now, Key: bytesOf(v.Key, v.KeyBase64), Value: bytesOf(v.Value.text, v.ValueBase64)}
+	r = plan.Record{Timestamp: v.Timestamp, Key: bytesOf(v.Key, v.KeyBase64), Value: bytesOf(v.Value.text, v.ValueBase64)}
 	for _, h := range v.Headers {
 		r.Headers = append(r.Headers, plan.Header{Key: h.Name, Value: bytesOf(h.Value, h.Base64)})
 	}
-	partition = -1
-	if v.Partition != nil {
-		partition = *v.Partition
-	}
-	if v.Timestamp != nil {
-		r.Timestamp = *v.Timestamp
-	}
-	return r, partition, nil
+	return r, v.Partition, nil
 }
 
 // bytesOf returns text as bytes if it is set, and otherwise returns encoded.
