@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -44,12 +43,10 @@ problems, and how to fix them. Both go to standard error.`,
 				defer printProblems(s, cluster.Problems()...)
 				defer printBackup(s, cluster.Backup())
 			}
-			return s.Print(cluster.Brokers, func(w io.Writer) {
-				command.Row(w, "BROKER", "ADDRESS", "RACK", "STATE", "PARTITIONS", "LEADS", "DATA", "FREE", "DISK")
-				for _, v := range cluster.Brokers {
-					data, free, disk := v.Sizes()
-					command.Row(w, v.ID, v.Address, v.Rack, v.State, v.Partitions, v.Leads, sizeText(data), sizeText(free), sizeText(disk))
-				}
+			headings := []any{"BROKER", "ADDRESS", "RACK", "STATE", "PARTITIONS", "LEADS", "DATA", "FREE", "DISK"}
+			return s.PrintTable(cluster.Brokers, headings, func(v *inspect.Broker) []any {
+				data, free, disk := v.Sizes()
+				return []any{v.ID, v.Address, v.Rack, v.State, v.Partitions, v.Leads, sizeText(data), sizeText(free), sizeText(disk)}
 			})
 		}),
 	}

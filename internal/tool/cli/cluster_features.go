@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,11 +29,8 @@ func clusterFeatures(c *command.Connection) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return s.Print(list, func(w io.Writer) {
-				command.Row(w, "FEATURE", "LEVEL", "LOWEST", "HIGHEST")
-				for _, f := range list {
-					command.Row(w, f.Name, f.Level, f.Lowest, f.Highest)
-				}
+			return s.PrintTable(list, []any{"FEATURE", "LEVEL", "LOWEST", "HIGHEST"}, func(f feature) []any {
+				return []any{f.Name, f.Level, f.Lowest, f.Highest}
 			})
 		}),
 	}, &cobra.Command{

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -77,10 +76,7 @@ func showMoves(ctx context.Context, s *command.Session, p *placement) error {
 	for _, m := range p.inProgress() {
 		views = append(views, moveJSON{Move: m, Copied: p.copied(m), Total: m.Bytes * int64(m.Copies()), Obstacle: p.obstacle(m)})
 	}
-	return s.Print(views, func(w io.Writer) {
-		command.Row(w, "TOPIC", "PARTITION", "FROM", "TO", "COPIED", "TOTAL", "STATE")
-		for _, v := range views {
-			command.Row(w, v.Topic, v.Partition, v.From, v.To, sizeText(&v.Copied), sizeText(&v.Total), cmp.Or(v.Obstacle, "copying"))
-		}
+	return s.PrintTable(views, []any{"TOPIC", "PARTITION", "FROM", "TO", "COPIED", "TOTAL", "STATE"}, func(v moveJSON) []any {
+		return []any{v.Topic, v.Partition, v.From, v.To, sizeText(&v.Copied), sizeText(&v.Total), cmp.Or(v.Obstacle, "copying")}
 	})
 }

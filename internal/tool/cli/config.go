@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -66,17 +65,14 @@ func configGet(c *command.Connection) *cobra.Command {
 				views := settingViews(slices.DeleteFunc(entries, func(e client.ConfigEntry) bool {
 					return (changed && e.Default) || (len(names) > 0 && !slices.Contains(names, e.Name))
 				}))
-				return s.Print(views, func(w io.Writer) {
-					command.Row(w, "SETTING", "VALUE", "FROM")
-					for _, v := range views {
-						if v.Sensitive {
-							v.Value = "(hidden)"
-						}
-						if v.ReadOnly {
-							v.Source += ", needs a restart to change"
-						}
-						command.Row(w, v.Name, v.Value, v.Source)
+				return s.PrintTable(views, []any{"SETTING", "VALUE", "FROM"}, func(v client.ConfigEntry) []any {
+					if v.Sensitive {
+						v.Value = "(hidden)"
 					}
+					if v.ReadOnly {
+						v.Source += ", needs a restart to change"
+					}
+					return []any{v.Name, v.Value, v.Source}
 				})
 			})
 		},

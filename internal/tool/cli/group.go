@@ -33,11 +33,8 @@ func groupList(c *command.Connection) *cobra.Command {
 			for _, g := range groups {
 				views = append(views, view{g.Group, g.State, g.ProtocolType, g.Coordinator})
 			}
-			return s.Print(views, func(w io.Writer) {
-				command.Row(w, "GROUP", "STATE", "COORDINATOR")
-				for _, v := range views {
-					command.Row(w, v.Group, v.State, v.Coordinator)
-				}
+			return s.PrintTable(views, []any{"GROUP", "STATE", "COORDINATOR"}, func(v view) []any {
+				return []any{v.Group, v.State, v.Coordinator}
 			})
 		}),
 	}

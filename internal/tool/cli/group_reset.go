@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"time"
@@ -53,11 +52,8 @@ Offsets that are out of range are clamped to the start or end of the partition.`
 				if err != nil {
 					return err
 				}
-				return s.Print(moves, func(w io.Writer) {
-					command.Row(w, "TOPIC", "PARTITION", "FROM", "TO")
-					for _, m := range moves {
-						command.Row(w, m.Topic, m.Partition, command.Known(m.From), m.To)
-					}
+				return s.PrintTable(moves, []any{"TOPIC", "PARTITION", "FROM", "TO"}, func(m inspect.Move) []any {
+					return []any{m.Topic, m.Partition, command.Known(m.From), m.To}
 				})
 			})
 		},

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -141,11 +140,8 @@ func quotaList(c *command.Connection) *cobra.Command {
 			slices.SortFunc(views, func(a, b quotaJSON) int {
 				return cmp.Or(cmp.Compare(a.clients, b.clients), cmp.Compare(a.Quota, b.Quota))
 			})
-			return s.Print(views, func(w io.Writer) {
-				command.Row(w, "CLIENTS", "QUOTA", "PER SECOND")
-				for _, v := range views {
-					command.Row(w, v.clients, v.Quota, strconv.FormatFloat(v.Rate, 'f', -1, 64))
-				}
+			return s.PrintTable(views, []any{"CLIENTS", "QUOTA", "PER SECOND"}, func(v quotaJSON) []any {
+				return []any{v.clients, v.Quota, strconv.FormatFloat(v.Rate, 'f', -1, 64)}
 			})
 		}),
 	}, &wanted)

@@ -116,15 +116,12 @@ report it.`,
 				views = append(views, topicView(topics[name], sizes))
 			}
 			defer warnAboutFewReplicas(ctx, s, replicationFactors(views...))
-			return s.Print(views, func(w io.Writer) {
-				command.Row(w, "TOPIC", "PARTITIONS", "REPLICAS", "SIZE")
-				for _, t := range views {
-					replicas := 0
-					if len(t.Partitions) > 0 {
-						replicas = len(t.Partitions[0].Replicas)
-					}
-					command.Row(w, t.Name, len(t.Partitions), replicas, sizeText(t.Size))
+			return s.PrintTable(views, []any{"TOPIC", "PARTITIONS", "REPLICAS", "SIZE"}, func(t topicJSON) []any {
+				replicas := 0
+				if len(t.Partitions) > 0 {
+					replicas = len(t.Partitions[0].Replicas)
 				}
+				return []any{t.Name, len(t.Partitions), replicas, sizeText(t.Size)}
 			})
 		}),
 	}

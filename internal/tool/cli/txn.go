@@ -80,11 +80,8 @@ func txnList(c *command.Connection) *cobra.Command {
 				for _, t := range listed.Sorted() {
 					views = append(views, txnJSON{t.TxnID, t.State, t.ProducerID, t.Coordinator})
 				}
-				return s.Print(views, func(w io.Writer) {
-					command.Row(w, "TRANSACTIONAL ID", "STATE", "PRODUCER", "COORDINATOR")
-					for _, v := range views {
-						command.Row(w, v.ID, v.State, v.ProducerID, v.Coordinator)
-					}
+				return s.PrintTable(views, []any{"TRANSACTIONAL ID", "STATE", "PRODUCER", "COORDINATOR"}, func(v txnJSON) []any {
+					return []any{v.ID, v.State, v.ProducerID, v.Coordinator}
 				})
 			})
 		},
@@ -228,15 +225,13 @@ func describeProducers(ctx context.Context, s *command.Session, topic string) er
 	if err := s.TolerateOutage(err, "the producers of some partitions are unknown"); err != nil {
 		return err
 	}
-	return s.Print(views, func(w io.Writer) {
-		command.Row(w, "TOPIC", "PARTITION", "PRODUCER", "EPOCH", "LAST WRITTEN", "OPEN TRANSACTION FROM")
-		for _, p := range views {
-			from := "-"
-			if p.Start != nil {
-				from = fmt.Sprintf("offset %d", *p.Start)
-			}
-			command.Row(w, p.Topic, p.Partition, p.ProducerID, p.Epoch, time.UnixMilli(p.LastTimestamp).Format(time.RFC3339), from)
+	headings := []any{"TOPIC", "PARTITION", "PRODUCER", "EPOCH", "LAST WRITTEN", "OPEN TRANSACTION FROM"}
+	return s.PrintTable(views, headings, func(p producerJSON) []any {
+		from := "-"
+		if p.Start != nil {
+			from = fmt.Sprintf("offset %d", *p.Start)
 		}
+		return []any{p.Topic, p.Partition, p.ProducerID, p.Epoch, time.UnixMilli(p.LastTimestamp).Format(time.RFC3339), from}
 	})
 }
 

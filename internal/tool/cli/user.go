@@ -129,11 +129,8 @@ func userList(c *command.Connection) *cobra.Command {
 					list = append(list, credential{r.User, scram.Mechanism(info.Mechanism).String(), info.Iterations})
 				}
 			}
-			return s.Print(list, func(w io.Writer) {
-				command.Row(w, "USER", "MECHANISM", "ITERATIONS")
-				for _, x := range list {
-					command.Row(w, x.User, x.Mechanism, x.Iterations)
-				}
+			return s.PrintTable(list, []any{"USER", "MECHANISM", "ITERATIONS"}, func(x credential) []any {
+				return []any{x.User, x.Mechanism, x.Iterations}
 			})
 		}),
 	}

@@ -23,6 +23,16 @@ func (s *Session) Print(view any, text func(w io.Writer)) error {
 	return w.Flush()
 }
 
+// PrintTable prints rows as JSON if --json is set. Otherwise it prints the headings, and then each row's cells.
+func (s *Session) PrintTable[T any](rows []T, headings []any, cells func(T) []any) error {
+	return s.Print(rows, func(w io.Writer) {
+		Row(w, headings...)
+		for _, row := range rows {
+			Row(w, cells(row)...)
+		}
+	})
+}
+
 // Report prints a command's result: view as JSON if --json is set, or else the formatted message.
 func (s *Session) Report(view any, format string, args ...any) error {
 	return s.Print(view, func(w io.Writer) { fmt.Fprintf(w, format+"\n", args...) })
