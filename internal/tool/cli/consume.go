@@ -82,7 +82,7 @@ are decoded to JSON. --json keeps the original bytes, and adds the fields decode
 }
 
 // consume prints records until --count or --until-end is reached, or ctx is done.
-func (f *consumeFlags) consume(ctx context.Context, s *command.Session, topic string, layout *format, notes io.Writer) error {
+func (f *consumeFlags) consume(ctx context.Context, s *command.Session, topic string, layout format, notes io.Writer) error {
 	value := topic
 	if f.partition >= 0 {
 		value = fmt.Sprintf("%s:%d", topic, f.partition)
@@ -164,7 +164,7 @@ func findPositions(ctx context.Context, s *command.Session, partitions []client.
 type consumer struct {
 	flags   *consumeFlags
 	topic   string
-	format  *format
+	format  format
 	schemas *recordDecoder // nil if records are not decoded
 	out     *bufio.Writer
 	ends    map[client.Partition]int64

@@ -17,23 +17,17 @@ const formatHelp = `format of a record:
   %%            a percent sign; \n \t \r \0 \\ \xHH as in C`
 
 // format is a parsed --format.
-type format struct{ parts []part }
+type format []part
 
+// part is literal text, followed by a directive.
 type part struct {
-	directive byte // the letter after %, or 0 for literal text
-	text      string
+	text      []byte
+	directive byte // the letter after %, or 0 in the last part
 }
 
 // parseFormat reads a format string.
-func parseFormat(s string) (*format, error) {
-	f := &format{}
-	var text []byte
-	flush := func() {
-		if len(text) > 0 {
-			f.parts = append(f.parts, part{text: string(text)})
-			text = nil
-		}
-	}
+func parseFormat(s string) (f format, err error) {
+	var text []byte // the literal text since the last directive
 	for rest := s; rest != ""; {
 		if rest[0] == '%' || strings.HasPrefix(rest, `\0`) {
 			switch {
@@ -44,8 +38,8 @@ func parseFormat(s string) (*format, error) {
 			case rest[1] == '%':
 				text = append(text, '%')
 			case strings.IndexByte("tpoTkshKS", rest[1]) >= 0:
-				flush()
-				f.parts = append(f.parts, part{directive: rest[1]})
+				f = append(f, part{text: text, directive: rest[1]})
+				text = nil
 			default:
 				return nil, fmt.Errorf("--format %q: unknown directive %%%c: use %%t %%p %%o %%T %%k %%s %%h %%K %%S or %%%%", s, rest[1])
 			}
@@ -63,16 +57,14 @@ func parseFormat(s string) (*format, error) {
 			text = append(text, byte(char))
 		}
 	}
-	flush()
-	return f, nil
+	return append(f, part{text: text}), nil
 }
 
 // appendRecord appends a record in the format.
-func (f *format) appendRecord(dst []byte, topic string, partition int32, r *plan.Record) []byte {
-	for _, p := range f.parts {
+func (f format) appendRecord(dst []byte, topic string, partition int32, r *plan.Record) []byte {
+	for _, p := range f {
+		dst = append(dst, p.text...)
 		switch p.directive {
-		case 0:
-			dst = append(dst, p.text...)
 		case 't':
 			dst = append(dst, topic...)
 		case 'p':
