@@ -122,7 +122,7 @@ func cordon(ctx context.Context, s *command.Session, id int32, on bool) error {
 	if err != nil {
 		return err
 	}
-	if on && !slices.ContainsFunc(brokers, func(b client.BrokerInfo) bool { return b.ID == id }) {
+	if on && !isListed(brokers, id) {
 		return nil // an unregistered broker gets no replicas anyway
 	}
 	up := slices.DeleteFunc(brokers, func(b client.BrokerInfo) bool { return b.Fenced })
@@ -137,7 +137,7 @@ func cordon(ctx context.Context, s *command.Session, id int32, on bool) error {
 	if _, err := inspect.Ask(ctx, s.Broker(up[0].ID), fmt.Sprintf("set %s of broker %d", cordonSetting, id), request); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(up, func(b client.BrokerInfo) bool { return b.ID == id }) {
+	if !isListed(up, id) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)

@@ -305,8 +305,8 @@ func (p *placement) isComplete(m balance.Move, settled bool) bool {
 	if p.isMoving(m) || !slices.Equal(state.Replicas, m.To) {
 		return false
 	}
-	added := except(m.To, m.From)
-	return settled || len(except(added, state.ISR)) == 0
+	added := inspect.Except(m.To, m.From)
+	return settled || len(inspect.Except(added, state.ISR)) == 0
 }
 
 // moveProgress tracks how much of a plan has been carried out.

@@ -44,7 +44,7 @@ func readPlacement(ctx context.Context, s *command.Session) (*placement, error) 
 	p := &placement{brokers: brokers, topics: topics, moving: map[client.Partition]balance.Move{}, rates: map[client.Partition]byteRate{}}
 	for _, t := range response.Topics {
 		for _, r := range t.Partitions {
-			m := balance.Move{Topic: t.Topic, Partition: r.Partition, From: except(r.Replicas, r.AddingReplicas), To: except(r.Replicas, r.RemovingReplicas)}
+			m := balance.Move{Topic: t.Topic, Partition: r.Partition, From: inspect.Except(r.Replicas, r.AddingReplicas), To: inspect.Except(r.Replicas, r.RemovingReplicas)}
 			p.moving[partitionOf(m)] = m
 			if m.Copies() > 0 {
 				rate, _ := balance.Throttle(&r.UnknownTags) // without the tag, there is no limit
@@ -57,10 +57,6 @@ func readPlacement(ctx context.Context, s *command.Session) (*placement, error) 
 
 func partitionOf(m balance.Move) client.Partition {
 	return client.Partition{Topic: m.Topic, Partition: m.Partition}
-}
-
-func except(ids, excluded []int32) []int32 {
-	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(excluded, id) })
 }
 
 func (p *placement) isUp(id int32) bool {
@@ -99,7 +95,7 @@ func (p *placement) obstacle(m balance.Move) string {
 	if exists && state.Leader < 0 {
 		return "the partition has no leader"
 	}
-	for _, id := range except(m.To, m.From) {
+	for _, id := range inspect.Except(m.To, m.From) {
 		if !p.isUp(id) {
 			return fmt.Sprintf("broker %d is down", id)
 		}
@@ -107,7 +103,7 @@ func (p *placement) obstacle(m balance.Move) string {
 	if !slices.ContainsFunc(m.To, p.isUp) {
 		return fmt.Sprintf("brokers %v are down", m.To)
 	}
-	behind := except(m.To, state.ISR)
+	behind := inspect.Except(m.To, state.ISR)
 	if p.isMoving(m) && len(behind) > 0 && !slices.ContainsFunc(behind, p.isUp) {
 		return fmt.Sprintf("too few replicas would stay in sync while broker %d is down", behind[0])
 	}
@@ -116,7 +112,7 @@ func (p *placement) obstacle(m balance.Move) string {
 
 // copied returns how many of a move's bytes have reached the new replicas.
 func (p *placement) copied(m balance.Move) (bytes int64) {
-	added := except(m.To, m.From)
+	added := inspect.Except(m.To, m.From)
 	for _, d := range p.dirs {
 		if slices.Contains(added, d.Broker) {
 			bytes += min(d.Topics[m.Topic][m.Partition].Size, m.Bytes)
@@ -215,14 +211,14 @@ func limitedByRoom(brokers []balance.Broker, partitions []balance.Partition, mov
 	return len(balance.Rebalance(brokers, partitions)) > 0
 }
 
-func (p *placement) isRegistered(id int32) bool {
-	return slices.ContainsFunc(p.brokers, func(b client.BrokerInfo) bool { return b.ID == id })
+func isListed(brokers []client.BrokerInfo, id int32) bool {
+	return slices.ContainsFunc(brokers, func(b client.BrokerInfo) bool { return b.ID == id })
 }
 
 // planDrain plans the moves that take all replicas off a broker, even one that has already been unregistered.
 func (p *placement) planDrain(id int32) (plan movePlan, err error) {
 	partitions := p.partitions()
-	known := p.isRegistered(id)
+	known := isListed(p.brokers, id)
 	for _, x := range partitions {
 		if !slices.Contains(x.Replicas, id) {
 			continue

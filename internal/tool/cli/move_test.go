@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/tool/command"
+	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 // movingCluster is a cluster with the topic "orders".
@@ -67,7 +68,7 @@ func (c *movingCluster) awaitReplicas(factor int, excluded ...int32) {
 			return false
 		}
 		return !slices.ContainsFunc(topics["orders"].Partitions, func(p client.PartitionState) bool {
-			return len(p.Replicas) != factor || len(except(p.ISR, excluded)) != factor
+			return len(p.Replicas) != factor || len(inspect.Except(p.ISR, excluded)) != factor
 		})
 	})
 }
@@ -117,7 +118,7 @@ func TestThrottleAndCancelMoves(t *testing.T) {
 	if err := <-ended; !errorSays(err, "were cancelled") {
 		t.Fatalf("the cancelled drain returned %v", err)
 	}
-	c.awaitReplicas(2, except([]int32{1, 2, 3}, topic.Partitions[0].Replicas)...)
+	c.awaitReplicas(2, inspect.Except([]int32{1, 2, 3}, topic.Partitions[0].Replicas)...)
 
 	drainSlowly("20")
 	c.do("cluster moves --throttle 0")

@@ -185,13 +185,11 @@ func (c *Cluster) replicationProblems() []Problem {
 }
 
 // OutOfSync returns the brokers whose replicas are not in sync.
-func OutOfSync(p client.PartitionState) (brokers []int32) {
-	for _, id := range p.Replicas {
-		if !slices.Contains(p.ISR, id) {
-			brokers = append(brokers, id)
-		}
-	}
-	return brokers
+func OutOfSync(p client.PartitionState) []int32 { return Except(p.Replicas, p.ISR) }
+
+// Except returns the brokers that are in ids, but not in excluded.
+func Except(ids, excluded []int32) []int32 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(excluded, id) })
 }
 
 // reportedProblems returns the problems that only Leat brokers report.
