@@ -25,19 +25,15 @@ func alterACLs(h *Handler, ctx context.Context, request *wire.Request, respond w
 	forward(h, ctx, request, respond)
 }
 
-func describeACLs(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.DescribeACLsRequest)
+func describeACLs(h *Handler, _ *wire.Request, body *kmsg.DescribeACLsRequest, response *kmsg.DescribeACLsResponse) *kerr.Error {
 	if !h.Config.Authorization.Enable {
-		refuse(request, errNoAuthorizer, respond)
-		return
+		return errNoAuthorizer
 	}
 	filter := &metadata.ACLFilter{ResourceType: body.ResourceType, ResourceName: body.ResourceName, ResourcePatternType: body.ResourcePatternType,
 		Principal: body.Principal, Host: body.Host, Operation: body.Operation, PermissionType: body.PermissionType}
 	if err := filter.Validate(); err != nil {
-		refuse(request, wire.Errorf(kerr.InvalidRequest, "%v", err), respond)
-		return
+		return wire.Errorf(kerr.InvalidRequest, "%v", err)
 	}
-	response := body.ResponseKind().(*kmsg.DescribeACLsResponse)
 	var last *kmsg.DescribeACLsResponseResource
 	for _, a := range h.Image().ACLs().Candidates(filter) {
 		if !filter.Matches(a) {
@@ -49,5 +45,5 @@ func describeACLs(h *Handler, _ context.Context, request *wire.Request, respond 
 		}
 		last.ACLs = append(last.ACLs, kmsg.DescribeACLsResponseResourceACL{Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.Permission})
 	}
-	respond(wire.Response{Body: response})
+	return nil
 }

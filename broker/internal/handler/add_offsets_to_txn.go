@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -12,8 +10,7 @@ import (
 
 // AddOffsetsToTxn (key 25), versions 0 to 4: adds the partition of `__consumer_offsets` for a group
 // to a transaction (KIP-98). The topic is created if it does not exist.
-func addOffsetsToTxn(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.AddOffsetsToTxnRequest)
+func addOffsetsToTxn(h *Handler, request *wire.Request, body *kmsg.AddOffsetsToTxnRequest, respond wire.Responder) {
 	answer := func(err *kerr.Error) {
 		if err == kerr.ProducerFenced && body.Version < 2 {
 			err = kerr.InvalidProducerEpoch

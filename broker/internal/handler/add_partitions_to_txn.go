@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,8 +11,7 @@ import (
 
 // AddPartitionsToTxn (key 24), versions 0 to 5: KIP-98. From version 4 on, brokers send it for
 // several transactions at once, possibly only to verify them (KIP-890).
-func addPartitionsToTxn(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.AddPartitionsToTxnRequest)
+func addPartitionsToTxn(h *Handler, _ *wire.Request, body *kmsg.AddPartitionsToTxnRequest, respond wire.Responder) {
 	out := body.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	if body.Version < 4 {
 		topics := make([]kmsg.AddPartitionsToTxnRequestTransactionTopic, len(body.Topics))

@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"regexp"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,9 +14,7 @@ import (
 // ApiVersions (key 18), versions 0 to 5: KIP-35, KIP-511 (software of the client; unknown versions
 // are answered in version 0), KIP-584 (features), KIP-1242 (the node that the client expects).
 
-func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.ApiVersionsRequest)
-	response := body.ResponseKind().(*kmsg.ApiVersionsResponse)
+func apiVersions(h *Handler, request *wire.Request, body *kmsg.ApiVersionsRequest, response *kmsg.ApiVersionsResponse) *kerr.Error {
 	namesNode := body.Version >= 5 && body.ClusterID != nil
 	switch {
 	case request.Unsupported:
@@ -41,7 +38,7 @@ func apiVersions(h *Handler, _ context.Context, request *wire.Request, respond w
 		h.addFeatures(response)
 		overlap.Confirm(body, response)
 	}
-	respond(wire.Response{Body: response})
+	return nil
 }
 
 func versionRange(row *wire.API) kmsg.ApiVersionsResponseApiKey {

@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -12,8 +10,7 @@ import (
 
 // ConsumerGroupHeartbeat (key 68), versions 0 and 1: the consumer protocol (KIP-848). Version 1
 // adds regular expressions and member ids that clients choose. It requires group.version 1.
-func consumerGroupHeartbeat(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.ConsumerGroupHeartbeatRequest)
+func consumerGroupHeartbeat(h *Handler, request *wire.Request, body *kmsg.ConsumerGroupHeartbeatRequest, respond wire.Responder) {
 	if h.Image().FeatureLevel(metadata.GroupFeature) < 1 {
 		respond(wire.Response{Body: wire.Refuse(body, kerr.UnsupportedVersion)})
 		return

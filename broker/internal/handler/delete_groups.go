@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -11,8 +10,8 @@ import (
 
 // DeleteGroups (key 42), versions 0 to 3: KIP-229. Version 3 has room for error messages. Like Kafka, the
 // coordinator sends none for consumer groups, because the codes say it all.
-func deleteGroups(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	h.Groups.DeleteGroups(request.Body.(*kmsg.DeleteGroupsRequest), func(response *kmsg.DeleteGroupsResponse) {
+func deleteGroups(h *Handler, request *wire.Request, body *kmsg.DeleteGroupsRequest, respond wire.Responder) {
+	h.Groups.DeleteGroups(body, func(response *kmsg.DeleteGroupsResponse) {
 		for _, g := range response.Groups {
 			if g.ErrorCode == 0 {
 				h.auditDeletion(request, g.Group, "delete the group")
@@ -24,9 +23,8 @@ func deleteGroups(h *Handler, _ context.Context, request *wire.Request, respond 
 
 // OffsetDelete (key 47), version 0: KIP-496. Each request is audited in a single line. Deleting a nonexistent offset
 // succeeds, so a line per offset would let clients flood the audit log.
-func offsetDelete(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
+func offsetDelete(h *Handler, request *wire.Request, body *kmsg.OffsetDeleteRequest, respond wire.Responder) {
 	const named = 20 // maximum number of partitions named in the audit line
-	body := request.Body.(*kmsg.OffsetDeleteRequest)
 	h.Groups.OffsetDelete(body, func(response *kmsg.OffsetDeleteResponse) {
 		detail := "delete the offsets of"
 		count := 0

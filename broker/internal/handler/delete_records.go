@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,8 +18,7 @@ import (
 
 // DeleteRecords (key 21), versions 0 to 2: deletes the records before an offset (KIP-107). A worker moves the leader's
 // log start, because that writes and deletes files. No worker is occupied while the request waits for the followers.
-func deleteRecords(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.DeleteRecordsRequest)
+func deleteRecords(h *Handler, request *wire.Request, body *kmsg.DeleteRecordsRequest, respond wire.Responder) {
 	deadline := h.Now().Add(time.Duration(max(body.TimeoutMillis, 0)) * time.Millisecond)
 	h.workers.submit(respond, func() {
 		response := body.ResponseKind().(*kmsg.DeleteRecordsResponse)

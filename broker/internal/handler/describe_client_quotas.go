@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -11,14 +9,12 @@ import (
 )
 
 // DescribeClientQuotas (key 48), versions 0 and 1: KIP-546.
-func describeClientQuotas(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.DescribeClientQuotasRequest)
+func describeClientQuotas(h *Handler, _ *wire.Request, body *kmsg.DescribeClientQuotasRequest,
+	response *kmsg.DescribeClientQuotasResponse) *kerr.Error {
 	matches, err := quotaFilter(body)
 	if err != nil {
-		refuse(request, err, respond)
-		return
+		return err
 	}
-	response := body.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
 	response.Entries = []kmsg.DescribeClientQuotasResponseEntry{} // Java clients fail on null
 	for entity, rates := range h.Image().Quotas().All() {
 		if !matches(entity) {
@@ -35,7 +31,7 @@ func describeClientQuotas(h *Handler, _ context.Context, request *wire.Request, 
 		}
 		response.Entries = append(response.Entries, entry)
 	}
-	respond(wire.Response{Body: response})
+	return nil
 }
 
 // quotaFilter returns a function that reports whether a request asks for an entity.

@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,18 +16,15 @@ const (
 	controllerEndpoints int8 = 2
 )
 
-func describeCluster(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.DescribeClusterRequest)
-	response := body.ResponseKind().(*kmsg.DescribeClusterResponse)
+func describeCluster(h *Handler, request *wire.Request, body *kmsg.DescribeClusterRequest,
+	response *kmsg.DescribeClusterResponse) *kerr.Error {
 	if body.Version >= 1 {
 		switch body.EndpointType {
 		case brokerEndpoints:
 		case controllerEndpoints:
-			refuse(request, wire.Errorf(kerr.MismatchedEndpointType, "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER"), respond)
-			return
+			return wire.Errorf(kerr.MismatchedEndpointType, "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER")
 		default:
-			refuse(request, wire.Errorf(kerr.UnsupportedEndpointType, "Unsupported endpoint type %d", body.EndpointType), respond)
-			return
+			return wire.Errorf(kerr.UnsupportedEndpointType, "Unsupported endpoint type %d", body.EndpointType)
 		}
 	}
 	image := h.Image()
@@ -44,5 +39,5 @@ func describeCluster(h *Handler, _ context.Context, request *wire.Request, respo
 			response.Brokers = append(response.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: e.id, Host: e.host, Port: e.port, Rack: e.rack, IsFenced: brokers[i].Fenced})
 		}
 	}
-	respond(wire.Response{Body: response})
+	return nil
 }

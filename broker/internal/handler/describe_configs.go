@@ -2,7 +2,6 @@ package handler
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strconv"
 
@@ -16,9 +15,8 @@ import (
 // DescribeConfigs (key 32), versions 1 to 4: KIP-133, KIP-226 (sources and
 // synonyms), KIP-569 (types and documentation).
 
-func describeConfigs(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.DescribeConfigsRequest)
-	response := body.ResponseKind().(*kmsg.DescribeConfigsResponse)
+func describeConfigs(h *Handler, _ *wire.Request, body *kmsg.DescribeConfigsRequest,
+	response *kmsg.DescribeConfigsResponse) *kerr.Error {
 	image := h.Image()
 	type key struct {
 		kind kmsg.ConfigResourceType
@@ -53,7 +51,7 @@ func describeConfigs(h *Handler, _ context.Context, request *wire.Request, respo
 		}
 		response.Resources = append(response.Resources, r)
 	}
-	respond(wire.Response{Body: response})
+	return nil
 }
 
 // describeResource returns all configurations of a resource.

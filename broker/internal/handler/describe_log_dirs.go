@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -34,8 +33,7 @@ type LogSize struct {
 	Bytes     int64
 }
 
-func describeLogDirs(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.DescribeLogDirsRequest)
+func describeLogDirs(h *Handler, request *wire.Request, body *kmsg.DescribeLogDirsRequest, respond wire.Responder) {
 	response := body.ResponseKind().(*kmsg.DescribeLogDirsResponse)
 	if action := logcheck.ActionOf(body); action != 0 {
 		h.workers.submit(respond, func() {

@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,9 +11,8 @@ import (
 // DescribeProducers (key 61), version 0: the producers of a partition and their open transactions
 // (KIP-664). As in Kafka, any replica answers, because Kafka's tool looks for hanging transactions
 // on each broker.
-func describeProducers(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.DescribeProducersRequest)
-	out := body.ResponseKind().(*kmsg.DescribeProducersResponse)
+func describeProducers(h *Handler, _ *wire.Request, body *kmsg.DescribeProducersRequest,
+	response *kmsg.DescribeProducersResponse) *kerr.Error {
 	image := h.Image()
 	for _, t := range body.Topics {
 		topic := kmsg.NewDescribeProducersResponseTopic()
@@ -35,9 +32,9 @@ func describeProducers(h *Handler, _ context.Context, request *wire.Request, res
 			one.ErrorCode = wire.Code(err)
 			topic.Partitions = append(topic.Partitions, one)
 		}
-		out.Topics = append(out.Topics, topic)
+		response.Topics = append(response.Topics, topic)
 	}
-	respond(wire.Response{Body: out})
+	return nil
 }
 
 func activeProducers(partition partition.Partition) ([]kmsg.DescribeProducersResponseTopicPartitionActiveProducer, *kerr.Error) {

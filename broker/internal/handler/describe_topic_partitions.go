@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,17 +17,15 @@ import (
 // maxDescribedPartitions bounds a response. It is Kafka's max.request.partition.size.limit.
 const maxDescribedPartitions = 2000
 
-func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.DescribeTopicPartitionsRequest)
-	response := body.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
+func describeTopicPartitions(h *Handler, request *wire.Request, body *kmsg.DescribeTopicPartitionsRequest,
+	response *kmsg.DescribeTopicPartitionsResponse) *kerr.Error {
 	image := h.Image()
 	who := h.authorizer.Caller(request)
 	names := describedNames(image, body)
 	if c := body.Cursor; c != nil {
 		at, found := slices.BinarySearch(names, c.Topic)
 		if c.Partition < 0 || (!found && len(body.Topics) > 0) {
-			respond(wire.Response{Body: wire.Refuse(body, kerr.InvalidRequest)})
-			return
+			return kerr.InvalidRequest
 		}
 		names = names[at:]
 	}
@@ -73,7 +70,7 @@ func describeTopicPartitions(h *Handler, _ context.Context, request *wire.Reques
 	for i := denied; i < len(response.Topics); i++ {
 		response.Topics[i].AuthorizedOperations = who.Operations(authorize.OnTopic, *response.Topics[i].Topic)
 	}
-	respond(wire.Response{Body: response})
+	return nil
 }
 
 // describedNames returns the requested topic names in sorted order. An empty request means all topics.

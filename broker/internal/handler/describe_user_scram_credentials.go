@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -12,9 +10,8 @@ import (
 
 // DescribeUserScramCredentials (key 50), version 0: KIP-554.
 
-func describeUserSCRAMCredentials(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.DescribeUserSCRAMCredentialsRequest)
-	response := body.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
+func describeUserSCRAMCredentials(h *Handler, _ *wire.Request, body *kmsg.DescribeUserSCRAMCredentialsRequest,
+	response *kmsg.DescribeUserSCRAMCredentialsResponse) *kerr.Error {
 	image := h.Image()
 	var users []string
 	asked := map[string]int{}
@@ -45,5 +42,5 @@ func describeUserSCRAMCredentials(h *Handler, _ context.Context, request *wire.R
 		}
 		response.Results = append(response.Results, r)
 	}
-	respond(wire.Response{Body: response})
+	return nil
 }

@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -11,8 +9,7 @@ import (
 
 // EndTxn (key 26), versions 0 to 5: KIP-98. Since version 5 it increases the epoch of the producer
 // and returns it (KIP-890).
-func endTxn(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.EndTxnRequest)
+func endTxn(h *Handler, _ *wire.Request, body *kmsg.EndTxnRequest, respond wire.Responder) {
 	if body.TransactionalID == "" {
 		respond(wire.Response{Body: wire.Refuse(body, kerr.InvalidRequest)})
 		return

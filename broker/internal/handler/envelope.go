@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -11,8 +10,7 @@ import (
 
 // envelope serves Envelope (key 58, KIP-590) on the inter-node listener. Kafka wraps forwarded requests in it. Leat
 // forwards requests directly, and uses the envelope for the messages of package backup, which have no Kafka API.
-func envelope(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.EnvelopeRequest)
+func envelope(h *Handler, _ *wire.Request, body *kmsg.EnvelopeRequest, respond wire.Responder) {
 	message := slices.Clone(body.RequestData)
 	response := body.ResponseKind().(*kmsg.EnvelopeResponse)
 	h.Go(func() {

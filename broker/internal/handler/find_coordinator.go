@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -12,8 +10,7 @@ import (
 
 // FindCoordinator (key 10), versions 0 to 6. Since version 4, a request can contain several keys (KIP-699). The
 // coordinator's internal topic is created on first use.
-func findCoordinator(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.FindCoordinatorRequest)
+func findCoordinator(h *Handler, request *wire.Request, body *kmsg.FindCoordinatorRequest, respond wire.Responder) {
 	keys := body.CoordinatorKeys
 	if body.Version < 4 {
 		keys = []string{body.CoordinatorKey}

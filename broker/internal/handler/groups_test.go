@@ -227,7 +227,7 @@ func TestTxnOffsetCommitAsksTheCoordinator(t *testing.T) {
 			}
 			r.Topics = append(r.Topics, one)
 		}
-		txnOffsetCommit(c.Handler, t.Context(), &wire.Request{Conn: &wire.Conn{RemoteAddr: &net.TCPAddr{}}, Body: r}, func(response wire.Response) {
+		withBody(txnOffsetCommit)(c.Handler, t.Context(), &wire.Request{Conn: &wire.Conn{RemoteAddr: &net.TCPAddr{}}, Body: r}, func(response wire.Response) {
 			for _, topic := range response.Body.(*kmsg.TxnOffsetCommitResponse).Topics {
 				for _, p := range topic.Partitions {
 					got = append(got, p.ErrorCode)

@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"slices"
 	"sync"
 
@@ -13,8 +12,7 @@ import (
 
 // InitProducerId (key 22), versions 0 to 5. An idempotent producer gets a new producer id with
 // epoch 0 (KIP-98, KIP-360). The transaction coordinator answers transactional producers.
-func initProducerID(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.InitProducerIDRequest)
+func initProducerID(h *Handler, request *wire.Request, body *kmsg.InitProducerIDRequest, respond wire.Responder) {
 	response := body.ResponseKind().(*kmsg.InitProducerIDResponse)
 	answer := func(id int64, epoch int16, err *kerr.Error) {
 		response.ErrorCode = wire.Code(err)

@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"net"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -11,8 +10,8 @@ import (
 
 // JoinGroup (key 11), versions 0 to 9: KIP-394 (a member gets its id first), KIP-345 (static
 // members), KIP-814 (the leader may keep its assignment).
-func joinGroup(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	h.Groups.JoinGroup(request.Body.(*kmsg.JoinGroupRequest), request.ClientID, clientHost(request), bodyOf[*kmsg.JoinGroupResponse](respond))
+func joinGroup(h *Handler, request *wire.Request, body *kmsg.JoinGroupRequest, respond wire.Responder) {
+	h.Groups.JoinGroup(body, request.ClientID, clientHost(request), bodyOf[*kmsg.JoinGroupResponse](respond))
 }
 
 // clientHost returns the address of the client in the form that Kafka uses in groups.

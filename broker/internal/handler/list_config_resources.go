@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"slices"
 	"strconv"
 
@@ -21,9 +20,8 @@ const (
 	groupResource         int8 = 32
 )
 
-func listConfigResources(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.ListConfigResourcesRequest)
-	response := body.ResponseKind().(*kmsg.ListConfigResourcesResponse)
+func listConfigResources(h *Handler, _ *wire.Request, body *kmsg.ListConfigResourcesRequest,
+	response *kmsg.ListConfigResourcesResponse) *kerr.Error {
 	topics, brokers := int8(kmsg.ConfigResourceTypeTopic), int8(kmsg.ConfigResourceTypeBroker)
 	supported := []int8{topics, brokers, brokerLoggerResource, clientMetricsResource, groupResource}
 	wanted := body.ResourceTypes
@@ -35,8 +33,7 @@ func listConfigResources(h *Handler, _ context.Context, request *wire.Request, r
 	}
 	for _, kind := range wanted {
 		if !slices.Contains(supported, kind) {
-			respond(wire.Response{Body: wire.Refuse(body, kerr.UnsupportedVersion)})
-			return
+			return kerr.UnsupportedVersion
 		}
 	}
 	add := func(kind int8, name string) {
@@ -63,5 +60,5 @@ func listConfigResources(h *Handler, _ context.Context, request *wire.Request, r
 			add(groupResource, id)
 		}
 	}
-	respond(wire.Response{Body: response})
+	return nil
 }

@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -22,8 +20,7 @@ var listSince = map[int64]int16{-1: 1, -2: 1, -3: 7, -4: 8, -5: 9, -6: 11}
 
 // listOffsets runs on a worker, because looking up a timestamp reads from disk. If this broker doesn't know a topic
 // yet, it briefly waits for newer metadata, because sarama gives up after two errors.
-func listOffsets(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.ListOffsetsRequest)
+func listOffsets(h *Handler, _ *wire.Request, body *kmsg.ListOffsetsRequest, respond wire.Responder) {
 	wanted := make([]wantedTopic, len(body.Topics))
 	for i := range body.Topics {
 		t := &body.Topics[i]

@@ -1,8 +1,7 @@
 package handler
 
 import (
-	"context"
-
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/balance"
@@ -13,9 +12,8 @@ import (
 // ListPartitionReassignments (key 46), version 0: KIP-455. It returns the reassignments in the
 // image of this node.
 
-func listPartitionReassignments(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.ListPartitionReassignmentsRequest)
-	response := body.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
+func listPartitionReassignments(h *Handler, _ *wire.Request, body *kmsg.ListPartitionReassignmentsRequest,
+	response *kmsg.ListPartitionReassignmentsResponse) *kerr.Error {
 	image := h.Image()
 	add := func(t *metadata.Topic, wanted func(int32) bool) {
 		topic := kmsg.NewListPartitionReassignmentsResponseTopic()
@@ -53,5 +51,5 @@ func listPartitionReassignments(h *Handler, _ context.Context, request *wire.Req
 			add(t, func(p int32) bool { return wanted[p] })
 		}
 	}
-	respond(wire.Response{Body: response})
+	return nil
 }

@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"slices"
 	"sync"
 
@@ -21,8 +20,7 @@ import (
 // does not wait for that. It contains UNKNOWN_TOPIC_OR_PARTITION, and clients ask again. The
 // encoded response for all topics is cached until the image changes, unless ACLs apply.
 
-func topicMetadata(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.MetadataRequest)
+func topicMetadata(h *Handler, request *wire.Request, body *kmsg.MetadataRequest, respond wire.Responder) {
 	image := h.Image()
 	who := h.authorizer.Caller(request)
 	if body.Topics == nil || (body.Version == 0 && len(body.Topics) == 0) {

@@ -70,7 +70,7 @@ func TestCommitForATopicThatIsNew(t *testing.T) {
 		}
 		return parked
 	}
-	waiting := []func(){ask("commit", offsetCommit, commit), ask("in transaction", txnOffsetCommit, inTransaction), ask("add", addPartitionsToTxn, add)}
+	waiting := []func(){ask("commit", withBody(offsetCommit), commit), ask("in transaction", withBody(txnOffsetCommit), inTransaction), ask("add", withBody(addPartitionsToTxn), add)}
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.SetVersion(7)
 	create.Topics = append(create.Topics, newTopic("new", 2, 1))
@@ -83,7 +83,7 @@ func TestCommitForATopicThatIsNew(t *testing.T) {
 	for _, p := range waiting {
 		p()
 	}
-	offsetCommit(c.Handler, t.Context(), &wire.Request{Body: commitByID, Conn: &c.conn}, func(r wire.Response) { answers["by id"] = r })
+	withBody(offsetCommit)(c.Handler, t.Context(), &wire.Request{Body: commitByID, Conn: &c.conn}, func(r wire.Response) { answers["by id"] = r })
 	if !wanted(c.image) {
 		t.Error("the new topic's id is not known")
 	}
@@ -130,7 +130,7 @@ func TestOffsetsOfATopicThatIsNew(t *testing.T) {
 		list := kmsg.NewPtrListOffsetsRequest()
 		list.SetVersion(7)
 		list.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -2}}}}
-		listOffsets(c.Handler, t.Context(), &wire.Request{Body: list, Conn: &c.conn}, func(r wire.Response) {
+		withBody(listOffsets)(c.Handler, t.Context(), &wire.Request{Body: list, Conn: &c.conn}, func(r wire.Response) {
 			answers <- r.Body.(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode
 		})
 	}

@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"context"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,8 +12,7 @@ import (
 )
 
 // OffsetCommit (key 8), versions 2 to 10. Version 10 uses topic ids (KIP-848).
-func offsetCommit(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.OffsetCommitRequest)
+func offsetCommit(h *Handler, request *wire.Request, body *kmsg.OffsetCommitRequest, respond wire.Responder) {
 	response := wire.Refuse(body, kerr.UnknownTopicOrPartition).(*kmsg.OffsetCommitResponse)
 	c := offsetCommitOp{who: h.authorizer.Caller(request), topics: body.Topics, byID: body.Version >= 10, respond: func() { respond(wire.Response{Body: response}) },
 		code: func(topic, partition int) *int16 { return &response.Topics[topic].Partitions[partition].ErrorCode }}

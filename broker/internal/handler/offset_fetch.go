@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -12,8 +10,7 @@ import (
 
 // OffsetFetch (key 9), versions 1 to 10: all partitions (version 2), stable offsets (version 7,
 // KIP-447), several groups (version 8, KIP-709), topic ids (version 10, KIP-848).
-func offsetFetch(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.OffsetFetchRequest)
+func offsetFetch(h *Handler, _ *wire.Request, body *kmsg.OffsetFetchRequest, respond wire.Responder) {
 	if body.Version < 10 {
 		h.Groups.OffsetFetch(body, bodyOf[*kmsg.OffsetFetchResponse](respond))
 		return

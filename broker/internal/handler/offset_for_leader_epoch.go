@@ -1,8 +1,7 @@
 package handler
 
 import (
-	"context"
-
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/wire"
@@ -10,9 +9,8 @@ import (
 
 // OffsetForLeaderEpoch (key 23), versions 2 to 4: returns the end of a leader epoch. Consumers and
 // followers use it to notice that their log has diverged (KIP-101, KIP-279, KIP-320).
-func offsetForLeaderEpoch(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.OffsetForLeaderEpochRequest)
-	response := body.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
+func offsetForLeaderEpoch(h *Handler, _ *wire.Request, body *kmsg.OffsetForLeaderEpochRequest,
+	response *kmsg.OffsetForLeaderEpochResponse) *kerr.Error {
 	image := h.Image()
 	for i := range body.Topics {
 		t := &body.Topics[i]
@@ -29,5 +27,5 @@ func offsetForLeaderEpoch(h *Handler, _ context.Context, request *wire.Request, 
 		}
 		response.Topics = append(response.Topics, topic)
 	}
-	respond(wire.Response{Body: response})
+	return nil
 }

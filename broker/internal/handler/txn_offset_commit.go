@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,8 +11,7 @@ import (
 // TxnOffsetCommit (key 28), versions 0 to 6: commits the offsets of a group in a transaction
 // (KIP-98), with the member and its generation since version 3 (KIP-447), and without
 // AddOffsetsToTxn since version 5 (KIP-890). Version 6 uses topic ids.
-func txnOffsetCommit(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.TxnOffsetCommitRequest)
+func txnOffsetCommit(h *Handler, request *wire.Request, body *kmsg.TxnOffsetCommitRequest, respond wire.Responder) {
 	response := wire.Refuse(body, kerr.UnknownTopicOrPartition).(*kmsg.TxnOffsetCommitResponse)
 	c := offsetCommitOp{who: h.authorizer.Caller(request), topics: make([]kmsg.OffsetCommitRequestTopic, len(body.Topics)), byID: body.Version >= 6,
 		respond: func() { respond(wire.Response{Body: response}) },

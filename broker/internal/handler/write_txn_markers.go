@@ -1,8 +1,6 @@
 package handler
 
 import (
-	"context"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -12,8 +10,7 @@ import (
 
 // WriteTxnMarkers (key 27), versions 1 and 2: coordinators end transactions in the partitions of
 // this broker (KIP-98, KIP-1228), and administrators abort hanging ones (KIP-664).
-func writeTxnMarkers(h *Handler, _ context.Context, request *wire.Request, respond wire.Responder) {
-	body := request.Body.(*kmsg.WriteTxnMarkersRequest)
+func writeTxnMarkers(h *Handler, _ *wire.Request, body *kmsg.WriteTxnMarkersRequest, respond wire.Responder) {
 	out := body.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	n := 0
 	out.Markers = make([]kmsg.WriteTxnMarkersResponseMarker, len(body.Markers))
