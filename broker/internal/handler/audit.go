@@ -34,8 +34,8 @@ func (h *Handler) decideFor(cause *wire.Request, request kmsg.Request, done func
 	})
 }
 
-// auditDeletion audits a deletion that does not involve the controller.
-func (h *Handler) auditDeletion(cause *wire.Request, name, detail string) {
+// auditLocal audits a change that does not involve the controller.
+func (h *Handler) auditLocal(cause *wire.Request, name, detail string) {
 	h.Audit.Changed(authorize.AuditClient(cause), audit.Change{API: wire.Name(cause.Key), Name: name, Detail: detail})
 }
 

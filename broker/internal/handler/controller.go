@@ -147,33 +147,26 @@ func (h *Handler) createDefault(cause *wire.Request, names []string, done func([
 
 // defaultTopic returns the request for a topic with its default settings.
 func (h *Handler) defaultTopic(name string) kmsg.CreateTopicsRequestTopic {
-	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic = name
-	t.NumPartitions = -1
-	t.ReplicationFactor = -1
+	t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
+	set := func(name, value string) {
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	}
+	internal := func(partitions int32, replication int16, compression string) {
+		t.NumPartitions = partitions
+		t.ReplicationFactor = h.Image().DefaultReplicationFactor(replication)
+		set("cleanup.policy", "compact")
+		set("compression.type", compression)
+		set("segment.bytes", "104857600")
+	}
 	switch name {
 	case metadata.OffsetsTopic:
-		t.NumPartitions = h.Config.OffsetsPartitions
-		t.ReplicationFactor = h.Image().DefaultReplicationFactor(h.Config.OffsetsReplication)
+		internal(h.Config.OffsetsPartitions, h.Config.OffsetsReplication, "producer")
 	case metadata.TransactionsTopic:
-		t.NumPartitions = h.Config.TransactionsPartitions
-		t.ReplicationFactor = h.Image().DefaultReplicationFactor(h.Config.TransactionsReplication)
-	default:
-		return t
-	}
-	configs := [][2]string{{"cleanup.policy", "compact"}, {"compression.type", "producer"}, {"segment.bytes", "104857600"}}
-	if name == metadata.TransactionsTopic {
-		configs[1] = [2]string{"compression.type", "uncompressed"}
-		configs = append(configs, [2]string{"unclean.leader.election.enable", "false"})
+		internal(h.Config.TransactionsPartitions, h.Config.TransactionsReplication, "uncompressed")
+		set("unclean.leader.election.enable", "false")
 		if h.Config.TransactionsMinISR > 0 {
-			configs = append(configs, [2]string{metadata.MinInSyncKey, strconv.Itoa(int(h.Config.TransactionsMinISR))})
+			set(metadata.MinInSyncKey, strconv.Itoa(int(h.Config.TransactionsMinISR)))
 		}
-	}
-	for _, kv := range configs {
-		c := kmsg.NewCreateTopicsRequestTopicConfig()
-		c.Name = kv[0]
-		c.Value = kmsg.StringPtr(kv[1])
-		t.Configs = append(t.Configs, c)
 	}
 	return t
 }

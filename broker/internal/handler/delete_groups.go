@@ -14,7 +14,7 @@ func deleteGroups(h *Handler, request *wire.Request, body *kmsg.DeleteGroupsRequ
 	h.Groups.DeleteGroups(body, func(response *kmsg.DeleteGroupsResponse) {
 		for _, g := range response.Groups {
 			if g.ErrorCode == 0 {
-				h.auditDeletion(request, g.Group, "delete the group")
+				h.auditLocal(request, g.Group, "delete the group")
 			}
 		}
 		respond(wire.Response{Body: response})
@@ -43,7 +43,7 @@ func offsetDelete(h *Handler, request *wire.Request, body *kmsg.OffsetDeleteRequ
 			detail += fmt.Sprintf(" and %d more", count-named)
 		}
 		if count > 0 {
-			h.auditDeletion(request, body.Group, detail)
+			h.auditLocal(request, body.Group, detail)
 		}
 		respond(wire.Response{Body: response})
 	})

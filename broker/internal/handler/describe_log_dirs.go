@@ -7,8 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/access/audit"
-	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
@@ -65,8 +63,7 @@ func (h *Handler) checkLogs(request *wire.Request, body *kmsg.DescribeLogDirsReq
 	report := h.CheckLogs(action, askedLogs(body))
 	for _, r := range report.Replicas {
 		if action == logcheck.Repair && r.State == logcheck.Copying {
-			h.Audit.Changed(authorize.AuditClient(request), audit.Change{API: wire.Name(request.Key), Name: r.Topic,
-				Detail: fmt.Sprintf("repair the replica of partition %d", r.Partition)})
+			h.auditLocal(request, r.Topic, fmt.Sprintf("repair the replica of partition %d", r.Partition))
 		}
 	}
 	return report

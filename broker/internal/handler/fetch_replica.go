@@ -147,13 +147,7 @@ func (f *followerSessions) fetch(ctx context.Context, request *wire.Request, res
 		return
 	}
 	fetch.session = s
-	s.mu.Lock()
-	before := s.parked
-	s.parked = nil
-	s.mu.Unlock()
-	if before != nil {
-		before.finish()
-	}
+	s.finishParked()
 	s.serving.Lock()
 	if (body.SessionEpoch != initialEpoch && body.SessionEpoch != s.epoch) || s.closed {
 		s.serving.Unlock()
@@ -202,13 +196,7 @@ func (f *followerSessions) drop(s *followerSession) {
 	f.mu.Lock()
 	delete(f.sessions, s.id)
 	f.mu.Unlock()
-	s.mu.Lock()
-	parked := s.parked
-	s.parked = nil
-	s.mu.Unlock()
-	if parked != nil {
-		parked.finish() // its connection is closed; this releases its resources
-	}
+	s.finishParked() // its connection is closed; this releases its resources
 	s.serving.Lock()
 	defer s.serving.Unlock()
 	s.closed = true
@@ -216,6 +204,17 @@ func (f *followerSessions) drop(s *followerSession) {
 	for key, item := range s.items {
 		item.unregister()
 		delete(s.items, key)
+	}
+}
+
+// finishParked responds to the session's waiting fetch, if there is one.
+func (s *followerSession) finishParked() {
+	s.mu.Lock()
+	parked := s.parked
+	s.parked = nil
+	s.mu.Unlock()
+	if parked != nil {
+		parked.finish()
 	}
 }
 

@@ -11,8 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/broker/internal/access/audit"
-	"github.com/leatlog/leat/broker/internal/access/authorize"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -93,7 +91,7 @@ func (h *Handler) alterLogger(request *wire.Request, r *kmsg.IncrementalAlterCon
 		}
 		if !validateOnly {
 			// Audit first, because the new level might suppress the audit line.
-			h.Audit.Changed(authorize.AuditClient(request), audit.Change{API: wire.Name(request.Key), Name: r.ResourceName, Detail: "set the log level to " + name})
+			h.auditLocal(request, r.ResourceName, "set the log level to "+name)
 			h.Config.LogLevel.Set(level)
 		}
 		return nil
