@@ -42,11 +42,7 @@ func apiVersions(h *Handler, request *wire.Request, body *kmsg.ApiVersionsReques
 }
 
 func versionRange(row *wire.API) kmsg.ApiVersionsResponseApiKey {
-	k := kmsg.NewApiVersionsResponseApiKey()
-	k.ApiKey = row.Key
-	k.MinVersion = row.MinAdvertised()
-	k.MaxVersion = row.Max
-	return k
+	return kmsg.ApiVersionsResponseApiKey{ApiKey: row.Key, MinVersion: row.MinAdvertised(), MaxVersion: row.Max}
 }
 
 // addFeatures adds the features that this program supports, and the finalized levels of the
@@ -55,10 +51,7 @@ func (h *Handler) addFeatures(response *kmsg.ApiVersionsResponse) {
 	image := h.Image()
 	response.FinalizedFeaturesEpoch = image.Offset()
 	for _, f := range metadata.SupportedFeatures() {
-		supported := kmsg.NewApiVersionsResponseSupportedFeature()
-		supported.Name = f.Name
-		supported.MinVersion = f.Min
-		supported.MaxVersion = f.Max
+		supported := kmsg.ApiVersionsResponseSupportedFeature{Name: f.Name, MinVersion: f.Min, MaxVersion: f.Max}
 		if response.Version < 4 && f.Min == 0 {
 			// Older clients cannot read a minimum level of 0 (KIP-1022).
 			supported.MinVersion = 1
@@ -67,10 +60,7 @@ func (h *Handler) addFeatures(response *kmsg.ApiVersionsResponse) {
 	}
 	for _, name := range image.FeatureNames() {
 		level := image.Features()[name]
-		finalized := kmsg.NewApiVersionsResponseFinalizedFeature()
-		finalized.Name = name
-		finalized.MinVersionLevel = level
-		finalized.MaxVersionLevel = level
+		finalized := kmsg.ApiVersionsResponseFinalizedFeature{Name: name, MinVersionLevel: level, MaxVersionLevel: level}
 		response.FinalizedFeatures = append(response.FinalizedFeatures, finalized)
 	}
 }

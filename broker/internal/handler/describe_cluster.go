@@ -36,7 +36,7 @@ func describeCluster(h *Handler, request *wire.Request, body *kmsg.DescribeClust
 	brokers := image.Brokers()
 	for i := range brokers {
 		if e, ok := endpointOf(&brokers[i], request.Conn.Listener); ok && (!brokers[i].Fenced || body.IncludeFencedBrokers) {
-			response.Brokers = append(response.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: e.id, Host: e.host, Port: e.port, Rack: e.rack, IsFenced: brokers[i].Fenced})
+			response.Brokers = append(response.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: e.NodeID, Host: e.Host, Port: e.Port, Rack: e.Rack, IsFenced: brokers[i].Fenced})
 		}
 	}
 	return nil

@@ -97,13 +97,9 @@ func describeDir(from *LogDir, wanted map[metadata.TopicPartition]bool) kmsg.Des
 		if !ok {
 			n = len(dir.Topics)
 			at[log.Topic] = n
-			t := kmsg.NewDescribeLogDirsResponseDirTopic()
-			t.Topic = log.Topic
-			dir.Topics = append(dir.Topics, t)
+			dir.Topics = append(dir.Topics, kmsg.DescribeLogDirsResponseDirTopic{Topic: log.Topic})
 		}
-		p := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
-		p.Partition = log.Partition
-		p.Size = log.Bytes
+		p := kmsg.DescribeLogDirsResponseDirTopicPartition{Partition: log.Partition, Size: log.Bytes}
 		dir.Topics[n].Partitions = append(dir.Topics[n].Partitions, p)
 	}
 	return dir

@@ -112,8 +112,8 @@ func describePartitions(image *metadata.Image, listener string, topic *metadata.
 		p.Replicas = source.Replicas
 		p.ISR = source.ISR
 		// Java clients fail on null here, although the schema allows it.
-		p.EligibleLeaderReplicas = notNil(source.ELR)
-		p.LastKnownELR = notNil(source.LastKnownELR)
+		p.EligibleLeaderReplicas = append([]int32{}, source.ELR...)
+		p.LastKnownELR = append([]int32{}, source.LastKnownELR...)
 		p.OfflineReplicas = offlineReplicas(image, listener, source)
 		if code := leaderCode(image, listener, source.Leader, true); code != 0 {
 			p.ErrorCode = code
@@ -122,11 +122,4 @@ func describePartitions(image *metadata.Image, listener string, topic *metadata.
 		t.Partitions = append(t.Partitions, p)
 	}
 	return t
-}
-
-func notNil(list []int32) []int32 {
-	if list == nil {
-		return []int32{}
-	}
-	return list
 }

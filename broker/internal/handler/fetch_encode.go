@@ -167,10 +167,10 @@ func appendFetchTail(dst []byte, head *fetchHead) []byte {
 	var brokers []byte
 	brokers = appendArrayLen(brokers, len(head.brokers), true)
 	for _, b := range head.brokers {
-		brokers = kbin.AppendInt32(brokers, b.id)
-		brokers = kbin.AppendCompactString(brokers, b.host)
-		brokers = kbin.AppendInt32(brokers, b.port)
-		brokers = kbin.AppendCompactNullableString(brokers, b.rack)
+		brokers = kbin.AppendInt32(brokers, b.NodeID)
+		brokers = kbin.AppendCompactString(brokers, b.Host)
+		brokers = kbin.AppendInt32(brokers, b.Port)
+		brokers = kbin.AppendCompactNullableString(brokers, b.Rack)
 		brokers = append(brokers, 0)
 	}
 	dst = append(dst, 1, 0) // one tag with the number 0

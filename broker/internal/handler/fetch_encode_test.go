@@ -52,10 +52,10 @@ func kmsgFetchResponse(head *fetchHead, items []fetchItem, records [][]byte) *km
 	if head.version >= 16 {
 		for _, b := range head.brokers {
 			broker := kmsg.NewFetchResponseBroker()
-			broker.NodeID = b.id
-			broker.Host = b.host
-			broker.Port = b.port
-			broker.Rack = b.rack
+			broker.NodeID = b.NodeID
+			broker.Host = b.Host
+			broker.Port = b.Port
+			broker.Rack = b.Rack
 			r.Brokers = append(r.Brokers, broker)
 		}
 	}
@@ -86,7 +86,7 @@ func TestFetchResponseEncodesLikeKmsg(t *testing.T) {
 			head.err = kerr.FetchSessionIDNotFound
 		}
 		if random.IntN(4) == 0 {
-			head.brokers = []endpoint{{id: 1, host: "one", port: 9092}, {id: 2, host: "two", port: 9093, rack: &rack}}
+			head.brokers = []endpoint{{NodeID: 1, Host: "one", Port: 9092}, {NodeID: 2, Host: "two", Port: 9093, Rack: &rack}}
 		}
 		var items []fetchItem
 		var records [][]byte

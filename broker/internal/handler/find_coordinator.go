@@ -92,9 +92,9 @@ func (h *Handler) coordinator(kind int8, key, listener string) kmsg.FindCoordina
 	p := &topic.Partitions[h.Groups.PartitionFor(key, int32(len(topic.Partitions)))]
 	if b, ok := image.Broker(p.Leader); ok && !b.Fenced {
 		if e, ok := endpointOf(b, listener); ok {
-			out.NodeID = e.id
-			out.Host = e.host
-			out.Port = e.port
+			out.NodeID = e.NodeID
+			out.Host = e.Host
+			out.Port = e.Port
 			return out
 		}
 	}

@@ -37,10 +37,7 @@ func listConfigResources(h *Handler, _ *wire.Request, body *kmsg.ListConfigResou
 		}
 	}
 	add := func(kind int8, name string) {
-		r := kmsg.NewListConfigResourcesResponseConfigResource()
-		r.Name = name
-		r.Type = kind
-		response.ConfigResources = append(response.ConfigResources, r)
+		response.ConfigResources = append(response.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: kind})
 	}
 	image := h.Image()
 	if slices.Contains(wanted, topics) {

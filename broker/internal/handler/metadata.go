@@ -59,7 +59,7 @@ func newMetadataResponse(image *metadata.Image, who authorize.Caller, body *kmsg
 	brokers := image.Brokers()
 	for i := range brokers {
 		if e, ok := endpointOf(&brokers[i], who.Request().Conn.Listener); ok && !brokers[i].Fenced {
-			response.Brokers = append(response.Brokers, kmsg.MetadataResponseBroker{NodeID: e.id, Host: e.host, Port: e.port, Rack: e.rack})
+			response.Brokers = append(response.Brokers, e)
 		}
 	}
 	response.ControllerID = controllerFor(image)

@@ -266,6 +266,6 @@ func (op *produceOp) addLeaders() {
 		}
 	}
 	for _, b := range endpointsOf(image, op.request, leaders) {
-		op.response.Brokers = append(op.response.Brokers, kmsg.ProduceResponseBroker{NodeID: b.id, Host: b.host, Port: b.port, Rack: b.rack})
+		op.response.Brokers = append(op.response.Brokers, kmsg.ProduceResponseBroker(b))
 	}
 }

@@ -120,19 +120,14 @@ func leaderOf(image *metadata.Image, id metadata.UUID, partition int32) (leader,
 }
 
 // endpoint is the address of a broker.
-type endpoint struct {
-	id   int32
-	host string
-	port int32
-	rack *string
-}
+type endpoint = kmsg.MetadataResponseBroker
 
 // endpointOf returns the address of a broker for a listener, if it has one.
 func endpointOf(b *metadata.Broker, listener string) (endpoint, bool) {
 	l, ok := b.Listener(listener)
-	e := endpoint{id: b.ID, host: l.Host, port: l.Port}
+	e := endpoint{NodeID: b.ID, Host: l.Host, Port: l.Port}
 	if b.Rack != "" {
-		e.rack = &b.Rack
+		e.Rack = &b.Rack
 	}
 	return e, ok
 }
