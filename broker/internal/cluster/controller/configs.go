@@ -63,7 +63,6 @@ type configEdit struct {
 	c         *Controller
 	counts    map[configResource]int
 	left      *budget
-	changes   []metadata.Change
 	newGroups int // groups that are being configured for the first time
 }
 
@@ -107,7 +106,6 @@ func (e *configEdit) change(r configResource, next func(*configTarget) (map[stri
 	if newGroup {
 		e.newGroups++
 	}
-	e.changes = append(e.changes, changes...)
 	return nil
 }
 
@@ -122,7 +120,7 @@ func (c *Controller) incrementalAlterConfigs(request *kmsg.IncrementalAlterConfi
 		response.Resources = append(response.Resources, result)
 	}
 	if !request.ValidateOnly {
-		c.proposeConfigs(edit.changes)
+		c.proposeConfigs(edit.left.taken)
 	}
 	return nil
 }
@@ -152,7 +150,7 @@ func (c *Controller) alterConfigs(request *kmsg.AlterConfigsRequest, response *k
 		response.Resources = append(response.Resources, result)
 	}
 	if !request.ValidateOnly {
-		c.proposeConfigs(edit.changes)
+		c.proposeConfigs(edit.left.taken)
 	}
 	return nil
 }

@@ -26,7 +26,6 @@ func (c *Controller) alterReassignments(request *kmsg.AlterPartitionAssignmentsR
 		balance.SetThrottle(&response.UnknownTags, rate)
 	}
 	left := newBudget()
-	var changes []metadata.Change
 	for _, t := range request.Topics {
 		topic := kmsg.AlterPartitionAssignmentsResponseTopic{Topic: t.Topic}
 		for n := range t.Partitions {
@@ -40,9 +39,6 @@ func (c *Controller) alterReassignments(request *kmsg.AlterPartitionAssignmentsR
 			}
 			if err == nil && change != nil {
 				err = left.take([]metadata.Change{change})
-				if err == nil {
-					changes = append(changes, change)
-				}
 			}
 			result := kmsg.AlterPartitionAssignmentsResponseTopicPartition{Partition: p.Partition}
 			setError(&result.ErrorCode, &result.ErrorMessage, err)
@@ -51,7 +47,7 @@ func (c *Controller) alterReassignments(request *kmsg.AlterPartitionAssignmentsR
 		response.Topics = append(response.Topics, topic)
 	}
 	response.AllowReplicationFactorChange = request.AllowReplicationFactorChange
-	c.propose(changes)
+	c.propose(left.taken)
 	return nil
 }
 

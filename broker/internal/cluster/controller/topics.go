@@ -18,12 +18,15 @@ const (
 	maxRequestBytes = 4 << 20
 )
 
-// budget is how many partitions and bytes one request may still add.
-type budget struct{ partitions, bytes int }
+// budget collects a request's changes, and tracks how many partitions and bytes the request may still add.
+type budget struct {
+	partitions, bytes int
+	taken             []metadata.Change
+}
 
-func newBudget() *budget { return &budget{maxRequestPartitions, maxRequestBytes} }
+func newBudget() *budget { return &budget{partitions: maxRequestPartitions, bytes: maxRequestBytes} }
 
-// take subtracts changes from the budget. It fails and subtracts nothing if they exceed it.
+// take adds changes to b.taken. It fails and takes nothing if they exceed the budget.
 func (b *budget) take(changes []metadata.Change) *kerr.Error {
 	partitions, bytes := b.partitions, b.bytes
 	for _, change := range changes {
@@ -47,13 +50,13 @@ func (b *budget) take(changes []metadata.Change) *kerr.Error {
 	}
 	b.partitions = partitions
 	b.bytes = bytes
+	b.taken = append(b.taken, changes...)
 	return nil
 }
 
 func (c *Controller) createTopics(request *kmsg.CreateTopicsRequest, response *kmsg.CreateTopicsResponse) *kerr.Error {
 	before := c.image
 	left := newBudget()
-	var all []metadata.Change
 	var created []*metadata.Topic
 	for t, repeated := range distinct(request.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		result := kmsg.NewCreateTopicsResponseTopic()
@@ -65,7 +68,6 @@ func (c *Controller) createTopics(request *kmsg.CreateTopicsRequest, response *k
 			result = kmsg.NewCreateTopicsResponseTopic()
 			setError(&result.ErrorCode, &result.ErrorMessage, err)
 		} else {
-			all = append(all, changes...)
 			c.speculate(changes) // so that later topics in the request are checked for name collisions with this one
 			topic, _ := c.image.Topic(t.Topic)
 			created = append(created, topic)
@@ -75,7 +77,7 @@ func (c *Controller) createTopics(request *kmsg.CreateTopicsRequest, response *k
 	}
 	c.image = before
 	if !request.ValidateOnly {
-		c.propose(all)
+		c.propose(left.taken)
 		c.noteTooFewReplicas(created)
 	}
 	return nil
@@ -248,21 +250,17 @@ func (c *Controller) findTopic(name *string, id metadata.UUID) (*metadata.Topic,
 
 func (c *Controller) createPartitions(request *kmsg.CreatePartitionsRequest, response *kmsg.CreatePartitionsResponse) *kerr.Error {
 	left := newBudget()
-	var all []metadata.Change
 	for t, repeated := range distinct(request.Topics, func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
 		changes, err := c.morePartitions(t, repeated)
 		if err == nil {
 			err = left.take(changes)
-		}
-		if err == nil {
-			all = append(all, changes...)
 		}
 		result := kmsg.CreatePartitionsResponseTopic{Topic: t.Topic}
 		setError(&result.ErrorCode, &result.ErrorMessage, err)
 		response.Topics = append(response.Topics, result)
 	}
 	if !request.ValidateOnly {
-		c.propose(all)
+		c.propose(left.taken)
 	}
 	return nil
 }
