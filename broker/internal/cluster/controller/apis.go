@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
@@ -59,7 +60,8 @@ func (c *Controller) request(r Request) {
 	}
 	// If the request proposed nothing, there is no commit to prove that this node is still the leader, so the quorum must
 	// confirm it. This includes heartbeats: a broker takes the answer as proof that it hasn't been replaced.
-	c.whenCommitted(waiting{request: r, answer: Answer{ID: r.ID, Response: response, Confirm: len(c.out.Proposals) == 0}})
+	answer := Answer{ID: r.ID, Response: response, Confirm: len(c.out.Proposals) == 0}
+	c.whenCommitted(waiting{request: r, commit: func(*metadata.Image) { c.out.Answers = append(c.out.Answers, answer) }})
 }
 
 func (c *Controller) refuse(r Request, err *kerr.Error) {

@@ -26,28 +26,24 @@ func (c *Controller) wake(now time.Time) {
 // are frequent enough for the controller to notice that it was suspended. Otherwise it would blame the brokers for
 // the missed heartbeats and fence them.
 func (c *Controller) NextDeadline() time.Time {
-	var next time.Time
-	consider := func(deadline time.Time) {
-		if next.IsZero() || deadline.Before(next) {
-			next = deadline
-		}
-	}
+	var deadlines []time.Time
 	for _, s := range c.sessions {
-		consider(s.deadline)
+		deadlines = append(deadlines, s.deadline)
 	}
 	if c.active && c.cfg.Imbalance.Check > 0 {
-		consider(c.balanced.Add(c.cfg.Imbalance.Check))
+		deadlines = append(deadlines, c.balanced.Add(c.cfg.Imbalance.Check))
 	}
 	if c.active && c.cfg.HealAfter > 0 {
-		consider(c.healing.checked.Add(healCheck))
+		deadlines = append(deadlines, c.healing.checked.Add(healCheck))
 	}
 	if check := c.nextSpreadCheck(); !check.IsZero() {
-		consider(check)
+		deadlines = append(deadlines, check)
 	}
-	if awake := c.now.Add(c.cfg.Session / 4); !next.IsZero() && awake.Before(next) {
-		next = awake
+	if len(deadlines) == 0 {
+		return time.Time{}
 	}
-	return next
+	awake := c.now.Add(c.cfg.Session / 4)
+	return slices.MinFunc(append(deadlines, awake), time.Time.Compare)
 }
 
 // rebalance makes preferred replicas the leaders again, if it is time for the next check.

@@ -72,11 +72,10 @@ type Controller struct {
 	out        *Effects
 }
 
-// waiting is an action deferred until a proposal commits: either answering a request or calling commit.
+// waiting is an action deferred until a proposal commits. If the proposal fails instead, the request is refused, if there is one.
 type waiting struct {
 	proposal uint64
 	request  Request
-	answer   Answer
 	commit   func(*metadata.Image)
 }
 
@@ -210,7 +209,7 @@ func (c *Controller) committed(e Committed) {
 	}
 	n := 0
 	for ; n < len(c.waiting) && c.waiting[n].proposal <= e.Proposal; n++ {
-		c.finish(c.waiting[n], e.Image)
+		c.waiting[n].commit(e.Image)
 	}
 	c.waiting = slices.Delete(c.waiting, 0, n)
 }
@@ -246,16 +245,8 @@ func (c *Controller) afterCommit(f func(*metadata.Image)) { c.whenCommitted(wait
 func (c *Controller) whenCommitted(w waiting) {
 	w.proposal = c.proposed
 	if c.settled == c.proposed {
-		c.finish(w, c.image)
+		w.commit(c.image)
 		return
 	}
 	c.waiting = append(c.waiting, w)
-}
-
-func (c *Controller) finish(w waiting, image *metadata.Image) {
-	if w.commit != nil {
-		w.commit(image)
-		return
-	}
-	c.out.Answers = append(c.out.Answers, w.answer)
 }

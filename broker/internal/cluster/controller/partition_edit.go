@@ -104,8 +104,7 @@ type partitionEdit struct {
 }
 
 func editPartition(topic metadata.UUID, p *metadata.Partition, rules partitionRules) *partitionEdit {
-	e := &partitionEdit{rules: rules, was: p, next: p.Change(topic), suspect: -1, resigned: -1, mostComplete: -1}
-	return e
+	return &partitionEdit{rules: rules, was: p, next: p.Change(topic), suspect: -1, resigned: -1, mostComplete: -1}
 }
 
 // remove takes a broker out of the ISR. The left argument says how much of the broker's log has survived.
