@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -204,12 +205,5 @@ func listen(address string, exactly bool) (net.Listener, error) {
 
 // fileName turns an address into a safe file name.
 func fileName(address string) string {
-	return strings.Map(func(r rune) rune {
-		letter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
-		digit := r >= '0' && r <= '9'
-		if letter || digit || r == '.' || r == '-' {
-			return r
-		}
-		return '_'
-	}, address)
+	return regexp.MustCompile(`[^a-zA-Z0-9.-]`).ReplaceAllString(address, "_")
 }

@@ -44,7 +44,7 @@ func (w *web) offerEntrance(r *Running) {
 		if w.isLeaving.Load() || r.Config.Drain {
 			return query.Entrance{}, errors.New("the program is stopping")
 		}
-		if r.pending.serving.Load() > 0 {
+		if r.pending.parts[addsPages].Load() > 0 {
 			return query.Entrance{}, errAddingPages
 		}
 		w.lastRequest.Store(time.Now().UnixNano()) // a request is on its way

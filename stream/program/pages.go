@@ -45,8 +45,8 @@ var errAddingPages = errors.New("the program is starting: a function passed to p
 
 // pending tracks the parts that may still register HTTP handlers.
 type pending struct {
-	// serving and going count the Serve parts and Go parts that haven't returned yet.
-	serving, going atomic.Int32
+	// parts counts the parts that haven't returned yet, by whether they register handlers.
+	parts [addsPages + 1]atomic.Int32
 	// readySince is when the app was ready for the first time, in nanoseconds since the Unix epoch, or 0.
 	readySince atomic.Int64
 }
@@ -54,19 +54,14 @@ type pending struct {
 // expect marks parts as pending. Call it before serving requests.
 func (p *pending) expect(parts []Part) {
 	for _, part := range parts {
-		switch part.adds {
-		case addsPages:
-			p.serving.Add(1)
-		case mayAddPages:
-			p.going.Add(1)
-		}
+		p.parts[part.adds].Add(1)
 	}
 }
 
 // complete reports whether all handlers are registered, so that an unknown path deserves a 404.
 func (p *pending) complete() bool {
 	since := p.readySince.Load()
-	return p.serving.Load() == 0 && (p.going.Load() == 0 || (since != 0 && time.Since(time.Unix(0, since)) > pagesGrace))
+	return p.parts[addsPages].Load() == 0 && (p.parts[mayAddPages].Load() == 0 || (since != 0 && time.Since(time.Unix(0, since)) > pagesGrace))
 }
 
 // runPart runs a part that pending.expect has counted.
@@ -74,12 +69,7 @@ func (r *Running) runPart(ctx context.Context, part Part) error {
 	if err := part.run(ctx, r); err != nil {
 		return r.partFailed(ctx, redact.Error(err)) // the part stays pending, so the program can't become ready while it stops
 	}
-	switch part.adds {
-	case addsPages:
-		r.pending.serving.Add(-1)
-	case mayAddPages:
-		r.pending.going.Add(-1)
-	}
+	r.pending.parts[part.adds].Add(-1)
 	return nil
 }
 
@@ -94,7 +84,7 @@ func (r *Running) partFailed(ctx context.Context, err error) error {
 
 // readiness returns nil if the app is ready and the program's handlers are registered.
 func (r *Running) readiness() error {
-	if r.pending.serving.Load() == 0 {
+	if r.pending.parts[addsPages].Load() == 0 {
 		return r.App.Ready()
 	}
 	return cmp.Or(r.App.Ready(), errAddingPages)
