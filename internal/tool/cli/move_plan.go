@@ -111,14 +111,8 @@ func (p *placement) obstacle(m balance.Move) string {
 }
 
 // copied returns how many of a move's bytes have reached the new replicas.
-func (p *placement) copied(m balance.Move) (bytes int64) {
-	added := inspect.Except(m.To, m.From)
-	for _, d := range p.dirs {
-		if slices.Contains(added, d.Broker) {
-			bytes += min(d.Topics[m.Topic][m.Partition].Size, m.Bytes)
-		}
-	}
-	return bytes
+func (p *placement) copied(m balance.Move) int64 {
+	return inspect.CopiedBytes(p.dirs, partitionOf(m), inspect.Except(m.To, m.From), m.Bytes)
 }
 
 // unlimitedRoom is the free space assumed for a broker that doesn't report its disk usage.

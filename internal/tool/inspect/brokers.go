@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -151,6 +152,16 @@ func LogDirs(ctx context.Context, c *client.Client, partitions []client.Partitio
 	}
 	dirs, _ := client.Admin(c).DescribeAllLogDirs(ctx, wanted) // sizes are optional
 	return dirs.Sorted()
+}
+
+// CopiedBytes returns how much of a partition has reached the brokers that are being added. size is the partition's size.
+func CopiedBytes(dirs []kadm.DescribedLogDir, p client.Partition, added []int32, size int64) (bytes int64) {
+	for _, d := range dirs {
+		if slices.Contains(added, d.Broker) {
+			bytes += min(d.Topics[p.Topic][p.Partition].Size, size)
+		}
+	}
+	return bytes
 }
 
 // PartitionSizes returns the size of the largest replica of each partition, because other replicas may not have

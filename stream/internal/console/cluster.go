@@ -85,10 +85,8 @@ func (s *snapshot) moves(ctx context.Context, c *client.Client) (moves []moveRow
 		for _, moving := range t.Partitions {
 			p := client.Partition{Topic: t.Topic, Partition: moving.Partition}
 			m := moveRow{Topic: p.Topic, Partition: p.Partition, Adding: moving.AddingReplicas, Removing: moving.RemovingReplicas}
-			for _, id := range m.Adding {
-				m.Copied += s.copies[replica{p, id}]
-				m.Total += s.sizes[p]
-			}
+			m.Copied = inspect.CopiedBytes(s.dirs, p, m.Adding, s.sizes[p])
+			m.Total = int64(len(m.Adding)) * s.sizes[p]
 			moves = append(moves, m)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
@@ -32,7 +34,7 @@ type snapshot struct {
 	topics    map[string]*client.Topic
 	absent    []int32 // brokers that should be running, but don't answer
 	sizes     map[client.Partition]int64
-	copies    map[replica]int64 // size of each replica
+	dirs      []kadm.DescribedLogDir // with the size of each replica
 	brokers   []brokerRow
 	groups    []groupRow      // ordered by name
 	apps      []groupRow      // ordered by name; includes rebuilds and apps without a group
@@ -44,11 +46,6 @@ type snapshot struct {
 	problems []problem
 	// gaps are the parts that could not be loaded.
 	gaps []problem
-}
-
-type replica struct {
-	client.Partition
-	broker int32
 }
 
 // brokerRow is a row in the table of brokers. As in all page data, unknown values are nil.
@@ -102,7 +99,7 @@ func (s *session) survey() (*snapshot, error) {
 		return nil, err
 	}
 	maps.DeleteFunc(topics, func(name string, _ *client.Topic) bool { return s.console.excludes(name) })
-	now := &snapshot{topics: topics, absent: s.client.Absent(), offsetSample: offsetSample{at: time.Now()}, groups: []groupRow{}, copies: map[replica]int64{}}
+	now := &snapshot{topics: topics, absent: s.client.Absent(), offsetSample: offsetSample{at: time.Now()}, groups: []groupRow{}}
 	ctx, cancel = context.WithTimeout(ctx, s.console.partTimeout)
 	defer cancel()
 	var (
@@ -181,13 +178,7 @@ func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client) (err error
 	s.backup = describeBackup(cluster.Backup())
 	s.problems = clusterProblems(&cluster)
 	s.sizes = inspect.PartitionSizes(cluster.Dirs)
-	for _, d := range cluster.Dirs {
-		for topic, partitions := range d.Topics {
-			for i, p := range partitions {
-				s.copies[replica{client.Partition{Topic: topic, Partition: i}, d.Broker}] = p.Size
-			}
-		}
-	}
+	s.dirs = cluster.Dirs
 	for _, b := range cluster.Brokers {
 		row := brokerRow{Broker: b, DiskUsed: b.UsedPercent()}
 		row.Data, _, _ = b.Sizes()
