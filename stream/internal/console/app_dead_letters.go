@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
 )
 
@@ -80,10 +81,7 @@ type causeKey struct{ operator, pattern string }
 func lettersPage(ctx context.Context, r *request, a *app) (any, error) {
 	d := lettersData{appHead: a.appHead, Topics: []letterTopic{}}
 	d.Done, _ = strconv.ParseUint(r.FormValue("done"), 10, 63) // the parameter is optional
-	var formats map[string]recordFormats
-	if a.plan != nil {
-		formats = declaredFormats(a.plan)
-	}
+	formats := declaredFormats(cmp.Or(a.plan, &deploy.Manifest{}))
 	for _, topic := range a.graph.DeadLetters {
 		t := letterTopic{Topic: topic, Groups: []letterGroup{}, schemas: r.console.schemas(), causes: map[causeKey][]letterGroup{}}
 		report, err := r.redrive(ctx, redrive.Options{App: a.App, Topic: topic, DryRun: true, Each: func(partition int32, letter *plan.Record, incomplete bool) error {
@@ -106,9 +104,6 @@ func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool,
 		return errEnoughDeadLetters
 	}
 	t.Waiting++
-	if incomplete {
-		t.Incomplete++
-	}
 	_, about := plan.SplitDeadLetter(letter.Headers)
 	one := letterGroup{
 		Operator: fmt.Sprintf("%.300s", about[plan.HeaderOperator]), Error: fmt.Sprintf("%.500s", about[plan.HeaderError]),
@@ -117,6 +112,7 @@ func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool,
 	one.Redrives, _ = strconv.Atoi(string(about[plan.HeaderRedrives])) // incomplete dead letters lack this header
 	if incomplete {
 		one.Incomplete = 1
+		t.Incomplete++
 	}
 	key := causeKey{one.Operator, variableText.ReplaceAllLiteralString(one.Error, "*")}
 	groups, known := t.causes[key]

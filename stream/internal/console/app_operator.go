@@ -89,11 +89,6 @@ func watermarkText(watermark, now time.Time) string {
 	}
 }
 
-// waitingForTime returns the operators whose state depends on their watermark, such as windows and joins.
-func waitingForTime(operators []operatorRow) []operatorRow {
-	return slices.DeleteFunc(slices.Clone(operators), func(o operatorRow) bool { return o.Store == "" || !orZero(o.Watermark).Needed })
-}
-
 // PerRecord returns the average processing time per record.
 func (o operatorRow) PerRecord() string {
 	if o.Busy == 0 || o.InRate == 0 {

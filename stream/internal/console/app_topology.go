@@ -100,7 +100,9 @@ func (d topologyData) Hot() []operatorRow {
 }
 
 // Waiting returns the operators whose results depend on their watermark.
-func (d topologyData) Waiting() []operatorRow { return waitingForTime(d.Operators) }
+func (d topologyData) Waiting() []operatorRow {
+	return slices.DeleteFunc(slices.Clone(d.Operators), func(o operatorRow) bool { return o.Store == "" || !orZero(o.Watermark).Needed })
+}
 
 // Bar returns the catch-up progress. CatchUp must not be nil.
 func (d topologyData) Bar() progressBar { return progressBar(*d.CatchUp) }

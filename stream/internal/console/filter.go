@@ -164,16 +164,13 @@ func (p *filterParser) milliseconds(text string) string {
 }
 
 func (p *filterParser) comparison(get filterField, operator, want string, quoted bool) recordFilter {
-	var test func(string) bool
+	var test func(r *filterInput, text string) bool
 	switch {
 	case operator == "contains":
-		test = func(text string) bool { return strings.Contains(text, want) }
+		test = func(_ *filterInput, text string) bool { return strings.Contains(text, want) }
 	case operator == "matches":
 		pattern := p.pattern(want)
-		return func(r *filterInput) bool {
-			text, found := get(r)
-			return found && r.matches(pattern, text)
-		}
+		test = func(r *filterInput, text string) bool { return r.matches(pattern, text) }
 	case operator[0] == '=' && want == "null" && !quoted:
 		return func(r *filterInput) bool {
 			_, found := get(r)
@@ -181,14 +178,14 @@ func (p *filterParser) comparison(get filterField, operator, want string, quoted
 		}
 	default:
 		compare := comparer(want, quoted)
-		test = func(text string) bool {
+		test = func(_ *filterInput, text string) bool {
 			order, ok := compare(text)
 			return ok && strings.IndexByte(operator, "<=>"[order+1]) >= 0
 		}
 	}
 	return func(r *filterInput) bool {
 		text, found := get(r)
-		return found && test(text)
+		return found && test(r, text)
 	}
 }
 

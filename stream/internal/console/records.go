@@ -123,7 +123,7 @@ func (d *recordsData) follow(r *request, s *selection) error {
 			return err
 		}
 		for _, reason := range skipped {
-			s.skip(reason)
+			s.skipped.add(reason)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,7 @@ type sagaSearch struct {
 	messages       []foundMessage
 	events         []foundEvent
 	// gaps explains why any records within the searched time range are missing.
-	gaps []string
+	gaps omissions
 	// deleted is set if the cluster has deleted the oldest commands of a partition.
 	deleted bool
 }
@@ -88,7 +89,7 @@ func (s *sagaSearch) open(ctx context.Context, entity string, part entityinfo.Pa
 		return err
 	}
 	if len(ranges) < len(t.Partitions) {
-		s.gap(fmt.Sprintf("topic %s has a partition without a leader", t.Name))
+		s.gaps.add(fmt.Sprintf("topic %s has a partition without a leader", t.Name))
 	}
 	offsets, err := s.client.ListOffsets(ctx, inspect.Available(s.client, t), s.around, true)
 	for _, p := range ranges {
@@ -107,12 +108,6 @@ func (s *sagaSearch) open(ctx context.Context, entity string, part entityinfo.Pa
 	return err
 }
 
-func (s *sagaSearch) gap(reason string) {
-	if len(s.gaps) < 5 && !slices.Contains(s.gaps, reason) {
-		s.gaps = append(s.gaps, reason)
-	}
-}
-
 // run reads until all fronts are exhausted or a limit is reached. ctx carries the time limit.
 func (s *sagaSearch) run(ctx context.Context) error {
 	for {
@@ -120,12 +115,7 @@ func (s *sagaSearch) run(ctx context.Context) error {
 		if len(s.fronts) == 0 || s.exhausted() {
 			return nil
 		}
-		nearest := s.fronts[0]
-		for _, f := range s.fronts {
-			if f.distance < nearest.distance {
-				nearest = f
-			}
-		}
+		nearest := slices.MinFunc(s.fronts, func(a, b *front) int { return cmp.Compare(a.distance, b.distance) })
 		err := s.advance(ctx, nearest)
 		if ctx.Err() != nil {
 			return nil
@@ -164,7 +154,7 @@ func (s *sagaSearch) advance(ctx context.Context, f *front) (err error) {
 			return !s.exhausted()
 		})
 		if _, damaged := errors.AsType[*client.UnreadableError](err); damaged {
-			s.gap(errorText(err))
+			s.gaps.add(errorText(err))
 		} else if err != nil {
 			return err
 		}

@@ -96,7 +96,7 @@ func (s *selection) advance(ctx context.Context, l *lane, want int) (err error) 
 			return more()
 		})
 		if _, damaged := errors.AsType[*client.UnreadableError](err); damaged {
-			s.skip(errorText(err))
+			s.skipped.add(errorText(err))
 		} else if err != nil {
 			return err
 		}

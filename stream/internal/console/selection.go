@@ -28,7 +28,7 @@ type selection struct {
 	forward  bool    // oldest first
 	lanes    []*lane // ordered by partition
 	// skipped describes the first partitions and batches that could not be read.
-	skipped []string
+	skipped omissions
 }
 
 // selection builds a record query from the request parameters partition, order, from, cursor, key, filter, key_format and value_format.
@@ -64,7 +64,7 @@ func (r *request) selection(ctx context.Context, t *client.Topic) (_ *selection,
 	}
 	for _, l := range s.lanes {
 		if _, known := ends[l.partition]; !known {
-			s.skip(fmt.Sprintf("partition %s has no leader that answers", l.partition))
+			s.skipped.add(fmt.Sprintf("partition %s has no leader that answers", l.partition))
 		}
 		l.from = starts[l.partition]
 		l.to = max(starts[l.partition], ends[l.partition])
@@ -165,9 +165,12 @@ func (s *selection) resume(cursor string) error {
 	return nil
 }
 
-func (s *selection) skip(reason string) {
-	if len(s.skipped) < 5 && !slices.Contains(s.skipped, reason) {
-		s.skipped = append(s.skipped, reason)
+// omissions holds the first few distinct reasons why a search has missed records.
+type omissions []string
+
+func (o *omissions) add(reason string) {
+	if len(*o) < 5 && !slices.Contains(*o, reason) {
+		*o = append(*o, reason)
 	}
 }
 

@@ -275,13 +275,9 @@ func (s *snapshot) stuckFor(group string, p client.Partition, offset int64) time
 // add adds term to *sum, where nil means unknown. Unknown terms are skipped, so the sum stays nil until a term is
 // known.
 func add[N int64 | float64](sum **N, term *N) {
-	if term == nil {
-		return
+	if term != nil {
+		*sum = new(orZero(*sum) + *term)
 	}
-	if *sum == nil {
-		*sum = new(N)
-	}
-	**sum += *term
 }
 
 func orZero[N any](n *N) (value N) {
