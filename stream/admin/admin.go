@@ -30,6 +30,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/topology"
@@ -54,13 +55,34 @@ func codec(cfg stream.Config) record.Codec {
 	return codec
 }
 
-// enterScope returns a context in which the app's stored data can't steer c to other teams' topics. p is the caller's plan, or nil.
-func enterScope(ctx context.Context, c *client.Client, cfg stream.Config, p *topology.Plan, purpose scope.Purpose) (context.Context, error) {
+// namedBy returns the topics that the caller has named. p is the caller's plan, or nil.
+func namedBy(cfg stream.Config, p *topology.Plan, purpose scope.Purpose) scope.Named {
 	named := scope.Named{Topics: cfg.AllowTopics, Purpose: purpose}
 	if p != nil {
 		named.Program = deploy.NewManifest(plan.Open(p).For(cfg.AppID), cfg.AppID, nil)
 	}
-	return scope.Enter(ctx, c, cfg.AppID, named)
+	return named
+}
+
+// inScope connects, and runs an operation in a context in which the app's stored data can't steer it to other teams' topics.
+// what describes the operation in its errors.
+func inScope[R any](ctx context.Context, cfg stream.Config, named scope.Named, what string,
+	run func(context.Context, offline.App) (*R, error),
+) (*R, error) {
+	c, err := connectToApp(cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	ctx, err = scope.Enter(ctx, c, cfg.AppID, named)
+	if err != nil {
+		return nil, err
+	}
+	report, err := run(ctx, offline.App{ID: cfg.AppID, Client: c, Log: cfg.Logger})
+	if err != nil {
+		return nil, fmt.Errorf("stream: %s: %w", what, err)
+	}
+	return report, nil
 }
 
 // connectToApp returns a client for an operation that needs Config.AppID.

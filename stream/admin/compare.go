@@ -43,7 +43,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 	defer c.Close()
 	var compared *deploy.Comparison
 	if err = c.Ping(ctx); err == nil {
-		ctx, err = enterScope(ctx, c, cfg, p, scope.ReadOutputs)
+		ctx, err = scope.Enter(ctx, c, cfg.AppID, namedBy(cfg, p, scope.ReadOutputs))
 	}
 	if err == nil {
 		log := cfg.Logger.With().Str("app", cfg.AppID).Logger()

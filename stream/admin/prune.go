@@ -45,21 +45,10 @@ type PruneReport struct {
 // If Prune fails, repeat it. The current version can run and restart meanwhile, but a deploy has to finish the prune
 // first. The error is [stream.ErrNoApp] if the cluster has no such app.
 func Prune(ctx context.Context, cfg stream.Config, options PruneOptions) (*PruneReport, error) {
-	c, err := connectToApp(cfg)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	ctx, err = enterScope(ctx, c, cfg, nil, nil)
-	if err != nil {
-		return nil, err
-	}
-	p := pruner{app: offline.App{ID: cfg.AppID, Client: c, Log: cfg.Logger}, options: options}
-	report, err := p.run(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("stream: prune app %q: %w", cfg.AppID, err)
-	}
-	return report, nil
+	what := fmt.Sprintf("prune app %q", cfg.AppID)
+	return inScope(ctx, cfg, namedBy(cfg, nil, nil), what, func(ctx context.Context, app offline.App) (*PruneReport, error) {
+		return pruner{app: app, options: options}.run(ctx)
+	})
 }
 
 // pruner carries out a [Prune].

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/process/member"
@@ -60,23 +61,14 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 			return nil, fmt.Errorf("stream: %w", err)
 		}
 	}
-	c, err := connect(cfg)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	ctx, err = enterScope(ctx, c, cfg, p, scope.GrowInputs)
-	if err != nil {
-		return nil, err
-	}
-	report, err := rescale.Run(ctx, rescale.Config{
-		App: cfg.AppID, Plan: plan.Open(p).For(cfg.AppID), Client: c, Log: cfg.Logger.With().Str("app", cfg.AppID).Logger(),
-		Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
-		ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg), Now: time.Now,
-		SenderDelay: rescale.SenderDelay,
+	what := fmt.Sprintf("rescale app %q to %d partitions", cfg.AppID, options.Partitions)
+	return inScope(ctx, cfg, namedBy(cfg, p, scope.GrowInputs), what, func(ctx context.Context, app offline.App) (*RescaleReport, error) {
+		report, err := rescale.Run(ctx, rescale.Config{
+			App: app.ID, Plan: plan.Open(p).For(app.ID), Client: app.Client, Log: app.Log.With().Str("app", app.ID).Logger(),
+			Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
+			ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg), Now: time.Now,
+			SenderDelay: rescale.SenderDelay,
+		})
+		return new(RescaleReport(report)), err
 	})
-	if err != nil {
-		return nil, fmt.Errorf("stream: rescale app %q to %d partitions: %w", cfg.AppID, options.Partitions, err)
-	}
-	return new(RescaleReport(report)), nil
 }

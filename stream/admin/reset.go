@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/reset"
 	"github.com/leatlog/leat/topology"
 )
@@ -61,26 +60,13 @@ type ResetOptions struct {
 //
 // Reset returns [stream.ErrNoApp] if the cluster holds no data for the app.
 func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*ResetReport, error) {
-	c, err := connectToApp(cfg)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	ctx, err = enterScope(ctx, c, cfg, options.Plan, nil)
-	if err != nil {
-		return nil, err
-	}
-	var next *deploy.Manifest
-	if options.Plan != nil {
-		next = deploy.NewManifest(plan.Open(options.Plan).For(cfg.AppID), cfg.AppID, nil)
-	}
-	report, err := reset.Run(ctx, reset.Config{
-		App: cfg.AppID, Client: c, Log: cfg.Logger, AtLeastOnce: cfg.Guarantee == stream.AtLeastOnce,
-		Time: options.Time, Offset: options.Offset, DryRun: options.DryRun, AcceptLostRecords: cfg.AcceptLostRecords,
-		AcceptDuplicatesIn: cfg.AcceptDuplicatesIn, Next: next,
+	named := namedBy(cfg, options.Plan, nil)
+	return inScope(ctx, cfg, named, fmt.Sprintf("reset app %q", cfg.AppID), func(ctx context.Context, app offline.App) (*ResetReport, error) {
+		app.AtLeastOnce = cfg.Guarantee == stream.AtLeastOnce
+		report, err := reset.Run(ctx, reset.Config{
+			App: app, Next: named.Program, Time: options.Time, Offset: options.Offset, DryRun: options.DryRun,
+			AcceptLostRecords: cfg.AcceptLostRecords, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
+		})
+		return (*ResetReport)(report), err
 	})
-	if err != nil {
-		return nil, fmt.Errorf("stream: reset app %q: %w", cfg.AppID, err)
-	}
-	return (*ResetReport)(report), nil
 }

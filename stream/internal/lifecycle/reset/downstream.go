@@ -21,7 +21,7 @@ func (r *reset) checkDownstream(ctx context.Context) (err error) {
 			repeated = append(repeated, in.Topic)
 		}
 	}
-	rewrite := downstream.Rewrite{App: r.cfg.App, Callers: cmp.Or(r.cfg.Next, r.manifest).Callers(repeated), Accepted: r.cfg.AcceptDuplicatesIn}
+	rewrite := downstream.Rewrite{App: r.cfg.ID, Callers: cmp.Or(r.cfg.Next, r.manifest).Callers(repeated), Accepted: r.cfg.AcceptDuplicatesIn}
 	hasOffsets := slices.ContainsFunc(r.report.Inputs, func(in report.ResetInput) bool { return in.From >= 0 })
 	if !hasOffsets || len(r.report.Outputs) > 0 { // without offsets, nobody knows what the app has read
 		rewrite.Topics = downstream.TopicsAmong(r.repeatedOutputs())

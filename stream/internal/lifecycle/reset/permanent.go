@@ -112,7 +112,7 @@ func (r *reset) risksOfRepeats(ctx context.Context, committed plantopic.Offsets)
 			withoutOffsets = append(withoutOffsets, t.Topic)
 		}
 	}
-	forgotten, _, err := plantopic.FirstConsumed(ctx, r.cfg.Client, r.cfg.App, withoutOffsets)
+	forgotten, _, err := plantopic.FirstConsumed(ctx, r.cfg.Client, r.cfg.ID, withoutOffsets)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +161,7 @@ func (r *reset) risksOfQueuedRedrives(ctx context.Context, committed plantopic.O
 // tell what is missing. After the import, it returns a risk for each Permanent store that would receive the events again.
 func (r *reset) risksOfLostEvents(ctx context.Context) (risks []string, err error) {
 	for _, e := range r.manifest.Entities {
-		if err := catalog.CheckEvents(ctx, r.cfg.Client, e.Name, r.cfg.App); err != nil {
+		if err := catalog.CheckEvents(ctx, r.cfg.Client, e.Name, r.cfg.ID); err != nil {
 			return nil, err
 		}
 		if err := catalog.FindGaps(ctx, r.cfg.Client, e.Name); err != nil && !errors.Is(err, client.ErrNotAuthorized) {
@@ -172,7 +172,7 @@ func (r *reset) risksOfLostEvents(ctx context.Context) (risks []string, err erro
 		if !r.hasEvents(t.Topic) || len(r.manifest.StoresOfKeptInput(t.Topic)) == 0 {
 			continue
 		}
-		wasImported, err := plantopic.HasReadPredecessor(ctx, r.cfg.Client, r.cfg.App, t.Topic)
+		wasImported, err := plantopic.HasReadPredecessor(ctx, r.cfg.Client, r.cfg.ID, t.Topic)
 		if err != nil {
 			return nil, err
 		}

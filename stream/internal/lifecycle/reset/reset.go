@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -27,9 +26,7 @@ import (
 
 // Config configures [Run].
 type Config struct {
-	App    string
-	Client *client.Client
-	Log    zerolog.Logger
+	offline.App
 	// Next describes the program that will run after the reset, or is nil if that is unknown.
 	Next *deploy.Manifest
 	// These fields are copied from admin.ResetOptions and stream.Config.
@@ -38,14 +35,12 @@ type Config struct {
 	DryRun             bool
 	AcceptLostRecords  bool
 	AcceptDuplicatesIn []string
-	AtLeastOnce        bool
 }
 
 // Run resets a stopped app. If it fails or is interrupted, call it again.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
-	r := &reset{cfg: cfg, report: Report{App: cfg.App, Inputs: []report.ResetInput{}, Deleted: []string{}}}
-	app := offline.App{ID: cfg.App, Client: cfg.Client, Log: cfg.Log, AtLeastOnce: cfg.AtLeastOnce}
-	err := r.prepare(ctx, app)
+	r := &reset{cfg: cfg, report: Report{App: cfg.ID, Inputs: []report.ResetInput{}, Deleted: []string{}}}
+	err := r.prepare(ctx)
 	if err == nil && !cfg.DryRun {
 		err = r.run(ctx)
 	}
@@ -76,8 +71,8 @@ type reset struct {
 }
 
 // prepare plans the reset and fills in the report, without changing anything.
-func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
-	r.basis, err = app.ReadStopped(ctx)
+func (r *reset) prepare(ctx context.Context) (err error) {
+	r.basis, err = r.cfg.ReadStopped(ctx)
 	if err != nil {
 		return err
 	}
@@ -89,7 +84,7 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := plantopic.CheckNotAdopted(ctx, r.cfg.Client, r.cfg.App); err != nil {
+	if err := plantopic.CheckNotAdopted(ctx, r.cfg.Client, r.cfg.ID); err != nil {
 		return err
 	}
 	fetched, err := r.currentOffsets()
@@ -117,13 +112,13 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 	}
 	obsolete := r.basis.Unfinished.Obsolete
 	read := slices.AppendSeq(slices.Clone(obsolete), maps.Keys(inputs))
-	disposable := slices.Concat(obsolete, deploy.DisposableTopics(r.cfg.App, r.manifest, read)) // see risksOfQueuedRedrives
+	disposable := slices.Concat(obsolete, deploy.DisposableTopics(r.cfg.ID, r.manifest, read)) // see risksOfQueuedRedrives
 	topics, err := r.cfg.Client.Topics(ctx)
 	if err != nil {
 		return err
 	}
-	if _, isRebuild := plan.RebuildOwner(r.cfg.App); isRebuild {
-		r.scratchPlan = topics[plan.ManifestTopicName(r.cfg.App)]
+	if _, isRebuild := plan.RebuildOwner(r.cfg.ID); isRebuild {
+		r.scratchPlan = topics[plan.ManifestTopicName(r.cfg.ID)]
 	}
 	var partitions []client.Partition
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
@@ -153,7 +148,7 @@ func (r *reset) prepare(ctx context.Context, app offline.App) (err error) {
 
 // checkScope completes the report's dead-letter topics, and returns an error unless the reset may touch all of its topics.
 func (r *reset) checkScope(ctx context.Context, topics map[string]*client.Topic, inputs []client.Partition) error {
-	redriven, err := plantopic.RedrivenTopics(ctx, r.cfg.Client, r.cfg.App)
+	redriven, err := plantopic.RedrivenTopics(ctx, r.cfg.Client, r.cfg.ID)
 	if err != nil {
 		return err
 	}
@@ -309,12 +304,12 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 // holds such records, so if any checkpoint is unreadable, waiting assumes that every store does.
 func (r *reset) waiting(ctx context.Context, places []deploy.Place, committed plantopic.Offsets) ([]deploy.Place, error) {
 	query := plantopic.Query{Ends: deploy.TopicsOf(places), SkipUnreadable: true}
-	snapshot, err := plantopic.ReadSnapshot(ctx, r.cfg.Client, r.cfg.App, query, time.Now)
+	snapshot, err := plantopic.ReadSnapshot(ctx, r.cfg.Client, r.cfg.ID, query, time.Now)
 	if err != nil {
 		return nil, err
 	}
 	waiting := plantopic.InspectPlaces(ctx, r.cfg.Client, snapshot, places).Waiting(places)
-	anyUnreadable := committed.Refusal(r.cfg.App) != nil
+	anyUnreadable := committed.Refusal(r.cfg.ID) != nil
 	if anyUnreadable {
 		for _, place := range places {
 			if place.Store != nil && !slices.Contains(waiting, place) {
@@ -389,7 +384,7 @@ func (r *reset) topicsUpstream() map[string][]string {
 	}
 	for _, o := range r.manifest.Operators {
 		if o.Role == prop.Repartition {
-			upstream[plan.RepartitionTopic(r.cfg.App, o.Topic)], _ = r.manifest.Upstream(o.Name)
+			upstream[plan.RepartitionTopic(r.cfg.ID, o.Topic)], _ = r.manifest.Upstream(o.Name)
 		}
 	}
 	return upstream
