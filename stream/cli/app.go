@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -17,10 +16,13 @@ import (
 	"github.com/leatlog/leat/stream/admin"
 )
 
-// appConfig returns the configuration for running admin operations on the given app.
+// appConfig returns the configuration for running admin operations on the given app. It includes the flags that stand for fields of
+// the configuration. Reading one of those fails only if the command doesn't have it.
 func appConfig(s *command.Session, id string) stream.Config {
 	cfg := stream.Config{AppID: id, Bootstrap: s.Cluster.Bootstrap, TLS: s.Cluster.TLS, SASL: s.Cluster.SASL, StartTimeout: s.Timeout}
-	cfg.AllowTopics, _ = s.Cmd.Flags().GetStringSlice("allow-topic") // fails only if the command doesn't have the flag
+	cfg.AllowTopics, _ = s.Cmd.Flags().GetStringSlice("allow-topic")
+	cfg.AcceptDuplicatesIn, _ = s.Cmd.Flags().GetStringSlice("accept-duplicates-in")
+	cfg.AcceptLostRecords, _ = s.Cmd.Flags().GetBool("accept-lost-records")
 	return cfg
 }
 
@@ -29,12 +31,30 @@ func addAllowTopic(cmd *cobra.Command) {
 	cmd.Flags().StringSlice("allow-topic", nil, "let the command use this `TOPIC`, although no ACL shows that the app's own user may")
 }
 
+const acceptDuplicatesUsage = "go ahead even if the downstream app with this `NAME` will count results twice, or this operator will repeat its calls"
+
+// confirm shows a dry run's warnings, if there are any, and returns an error unless the user wants to go ahead. withYes says what
+// --yes would do.
+func confirm(ctx context.Context, s *command.Session, warnings []string, question, withYes string) error {
+	printWarnings(s.Cmd.ErrOrStderr(), warnings)
+	if len(warnings) > 0 && !terminal.Confirm(ctx, s.Cmd.InOrStdin(), s.Cmd.ErrOrStderr(), question) {
+		return fmt.Errorf("nothing was changed, because %s: use --yes to %s", warnings[0], withYes)
+	}
+	return nil
+}
+
+// explainInterrupt returns the error for an operation that has failed with err. Ctrl-C normally isn't an error, but the operation
+// may have work left.
+func explainInterrupt(ctx context.Context, operation string, err error) error {
+	if ctx.Err() != nil {
+		return fmt.Errorf("the %s was interrupted: run it again", operation)
+	}
+	return err
+}
+
 func appReset(c *command.Connection) *cobra.Command {
-	var (
-		to                      string
-		dryRun, yes, acceptLost bool
-		acceptDuplicatesIn      []string
-	)
+	var to string
+	var dryRun, yes bool
 	cmd := &cobra.Command{
 		Use:   "reset APP",
 		Short: "Restart a stopped app with empty state",
@@ -65,19 +85,15 @@ To remove an app for good, reset it, and then delete its group and the topics AP
 			}
 			options.DryRun = dryRun
 			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
-				cfg := appConfig(s, args[0])
-				cfg.AcceptLostRecords = acceptLost
-				cfg.AcceptDuplicatesIn = acceptDuplicatesIn
-				return resetApp(ctx, s, cfg, options, yes)
+				return resetApp(ctx, s, appConfig(s, args[0]), options, yes)
 			})
 		},
 	}
 	cmd.Flags().StringVar(&to, "to", "start", "where to read the inputs from: start, an offset, a time, or a duration before now")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would change")
-	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil,
-		"go ahead even if the downstream app with this `NAME` will count results twice, or this operator will repeat its calls")
+	cmd.Flags().StringSlice("accept-duplicates-in", nil, acceptDuplicatesUsage)
 	addAllowTopic(cmd)
-	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "reset the app even if its state can't be recomputed exactly")
+	cmd.Flags().Bool("accept-lost-records", false, "reset the app even if its state can't be recomputed exactly")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
 	return cmd
 }
@@ -92,20 +108,14 @@ func resetApp(ctx context.Context, s *command.Session, cfg stream.Config, option
 		if err != nil {
 			return err
 		}
-		out := s.Cmd.ErrOrStderr()
-		if len(report.Warnings()) > 0 {
-			printWarnings(out, report.Warnings())
-			if !terminal.Confirm(ctx, s.Cmd.InOrStdin(), out, "Reset the app?") {
-				return fmt.Errorf("nothing was changed, because %s: use --yes to reset the app anyway", report.Warnings()[0])
-			}
-			asked = true
+		if err := confirm(ctx, s, report.Warnings(), "Reset the app?", "reset the app anyway"); err != nil {
+			return err
 		}
+		asked = len(report.Warnings()) > 0
 	}
 	report, err := admin.Reset(ctx, cfg, options)
-	if err != nil && ctx.Err() != nil { // Ctrl-C normally isn't an error, but the reset may have work left
-		return errors.New("the reset was interrupted: run it again")
-	} else if err != nil {
-		return err
+	if err != nil {
+		return explainInterrupt(ctx, "reset", err)
 	}
 	return s.Print(report, func(w io.Writer) { printReset(w, report, options.DryRun, !asked) })
 }
@@ -199,12 +209,7 @@ func confirmRedrive(ctx context.Context, s *command.Session, app, topic string) 
 	if err != nil || len(report.Overwrites) == 0 {
 		return err
 	}
-	out := s.Cmd.ErrOrStderr()
-	printWarnings(out, report.Warnings())
-	if !terminal.Confirm(ctx, s.Cmd.InOrStdin(), out, "Redrive the dead letters?") {
-		return fmt.Errorf("nothing was changed, because %s: use --yes to redrive them anyway, or --discard to drop them", report.Warnings()[0])
-	}
-	return nil
+	return confirm(ctx, s, report.Warnings(), "Redrive the dead letters?", "redrive them anyway, or --discard to drop them")
 }
 
 func printWarnings(w io.Writer, warnings []string) {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -31,11 +30,8 @@ one of the topics will refuse to start.`,
 		Args:    cobra.ExactArgs(1),
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
 			report, err := admin.Prune(ctx, appConfig(s, args[0]), options)
-			if err != nil && ctx.Err() != nil { // a canceled command would otherwise end without an error
-				return errors.New("the prune was interrupted: run it again")
-			}
 			if err != nil {
-				return err
+				return explainInterrupt(ctx, "prune", err)
 			}
 			return s.Print(report, func(w io.Writer) { printPrune(w, report, options) })
 		}),

@@ -2,24 +2,19 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 )
 
 func appSave(c *command.Connection) *cobra.Command {
-	var (
-		options    admin.SaveOptions
-		acceptLost bool
-	)
+	var options admin.SaveOptions
 	cmd := &cobra.Command{
 		Use:   "save APP DIR",
 		Short: "Save an app to a savepoint directory",
@@ -41,13 +36,9 @@ If a save is interrupted, run the command again.`,
 			if err != nil {
 				return err
 			}
-			cfg := appConfig(s, args[0])
-			cfg.AcceptLostRecords = acceptLost
-			report, err := admin.Save(ctx, cfg, args[1], options)
-			if err != nil && ctx.Err() != nil { // a canceled command would otherwise exit without an error
-				return errors.New("the save was interrupted: run it again")
-			} else if err != nil {
-				return err
+			report, err := admin.Save(ctx, appConfig(s, args[0]), args[1], options)
+			if err != nil {
+				return explainInterrupt(ctx, "save", err)
 			}
 			result := fmt.Sprintf("saved %s to %s", strings.Join(report.Apps, ", "), args[1])
 			if options.DryRun {
@@ -70,7 +61,7 @@ If a save is interrupted, run the command again.`,
 	f.StringSliceVar(&options.Topics, "topic", nil, "also save all records of this `TOPIC`")
 	addAllowTopic(cmd)
 	cmd.Flags().String("file", "", exportedPlanUsage)
-	f.BoolVar(&acceptLost, "accept-lost-records", false, "save the app even if the cluster has lost records that the app needs")
+	f.Bool("accept-lost-records", false, "save the app even if the cluster has lost records that the app needs")
 	f.BoolVar(&options.DryRun, "dry-run", false, "only show which topics would be saved")
 	return cmd
 }
@@ -99,8 +90,8 @@ func printSavedTopics(w io.Writer, topics []admin.SavedTopic) {
 }
 
 func appRestore(c *command.Connection) *cobra.Command {
-	var dryRun, yes, acceptLost bool
-	var apps, acceptDuplicatesIn []string
+	var options admin.RestoreOptions
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "restore DIR",
 		Short: "Restore a stopped app from a savepoint",
@@ -122,47 +113,38 @@ If a restore is interrupted, run the command again. The app won't start until th
 		Args:    cobra.ExactArgs(1),
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) (err error) {
 			cfg := appConfig(s, "")
-			if len(apps) > 0 {
-				cfg.AppID = apps[0]
+			if len(options.Apps) > 0 {
+				cfg.AppID = options.Apps[0]
 			}
 			ctx, cfg.AppID, err = withExportedPlan(ctx, s, cfg.AppID)
 			if err != nil {
 				return err
 			}
 			asked := 0
-			cfg.AcceptLostRecords = acceptLost
-			cfg.AcceptDuplicatesIn = acceptDuplicatesIn
-			var report *admin.RestoreReport
-			if dryRun || !yes {
-				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{Apps: apps, DryRun: true})
-			}
-			out := s.Cmd.ErrOrStderr()
-			if err == nil && !dryRun && !yes && len(report.Warnings) > 0 {
-				printWarnings(out, report.Warnings)
-				asked = len(report.Warnings)
-				if !terminal.Confirm(ctx, s.Cmd.InOrStdin(), out, "Restore the app?") {
-					return fmt.Errorf("nothing was changed, because %s: use --yes to restore the app anyway", report.Warnings[0])
+			if !options.DryRun && !yes {
+				planned, err := admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{Apps: options.Apps, DryRun: true})
+				if err != nil {
+					return explainInterrupt(ctx, "restore", err)
 				}
+				if err := confirm(ctx, s, planned.Warnings, "Restore the app?", "restore the app anyway"); err != nil {
+					return err
+				}
+				asked = len(planned.Warnings)
 			}
-			if err == nil && !dryRun {
-				report, err = admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{Apps: apps})
+			report, err := admin.Restore(ctx, cfg, args[0], options)
+			if err != nil {
+				return explainInterrupt(ctx, "restore", err)
 			}
-			if err != nil && ctx.Err() != nil { // a canceled command would otherwise exit without an error
-				return errors.New("the restore was interrupted: run it again")
-			} else if err != nil {
-				return err
-			}
-			return s.Print(report, func(w io.Writer) { printRestore(w, report, dryRun, asked) })
+			return s.Print(report, func(w io.Writer) { printRestore(w, report, options.DryRun, asked) })
 		}),
 	}
-	cmd.Flags().StringSliceVar(&apps, "app", nil, "`ID` of the app; for a savepoint with several apps, list them all, beginning with the first")
+	cmd.Flags().StringSliceVar(&options.Apps, "app", nil, "`ID` of the app; for a savepoint with several apps, list them all, beginning with the first")
 	addAllowTopic(cmd)
 	cmd.Flags().String("file", "", exportedPlanUsage)
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the savepoint, and show what would change")
+	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only check the savepoint, and show what would change")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
-	cmd.Flags().StringSliceVar(&acceptDuplicatesIn, "accept-duplicates-in", nil,
-		"go ahead even if the downstream app with this `NAME` will count results twice, or this operator will repeat its calls")
-	cmd.Flags().BoolVar(&acceptLost, "accept-lost-records", false, "restore the app even if its input has lost records since the savepoint was taken")
+	cmd.Flags().StringSlice("accept-duplicates-in", nil, acceptDuplicatesUsage)
+	cmd.Flags().Bool("accept-lost-records", false, "restore the app even if its input has lost records since the savepoint was taken")
 	return cmd
 }
 
