@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -174,15 +173,13 @@ func findApps(ctx context.Context, s *command.Session) ([]string, error) {
 		return nil, err
 	}
 	failed := []error{err}
-	candidates := make(map[string]bool)
-	for _, id := range plan.Apps(topics) {
-		candidates[id] = true
-	}
+	candidates := plan.Apps(topics)
 	for _, g := range groups {
-		candidates[g.Group] = true
+		candidates = append(candidates, g.Group)
 	}
+	slices.Sort(candidates)
 	var apps []string
-	for _, name := range slices.Sorted(maps.Keys(candidates)) {
+	for _, name := range slices.Compact(candidates) {
 		is, err := apphealth.IsApp(ctx, s.Client, name)
 		if is {
 			apps = append(apps, name)
