@@ -62,6 +62,14 @@ func (c *Client) Topics(ctx context.Context, names ...string) (topics map[string
 	return topics, err
 }
 
+// FindTopics is like [Client.Topics], but an empty list means no topics instead of all. It then sends no request.
+func (c *Client) FindTopics(ctx context.Context, names []string) (map[string]*Topic, error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+	return c.Topics(ctx, names...)
+}
+
 // Topic returns one topic's metadata, or [ErrUnknownTopic].
 func (c *Client) Topic(ctx context.Context, name string) (*Topic, error) {
 	topics, err := c.Topics(ctx, name)

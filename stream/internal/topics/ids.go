@@ -38,10 +38,7 @@ func (t *IDs) Cluster() string { return t.cluster }
 // LookUp returns the topics' current IDs, omitting topics that don't exist.
 func (t *IDs) LookUp(ctx context.Context, names ...string) (map[string]state.LogID, error) {
 	found := make(map[string]state.LogID, len(names))
-	if len(names) == 0 {
-		return found, nil
-	}
-	topics, err := t.client.Topics(ctx, slices.Compact(slices.Sorted(slices.Values(names)))...)
+	topics, err := t.client.FindTopics(ctx, slices.Compact(slices.Sorted(slices.Values(names))))
 	if err != nil {
 		return nil, err
 	}

@@ -47,9 +47,6 @@ func AbortFeed(ctx context.Context, c *client.Client, app, name string) error {
 // some of an app's topics, and an operator may have protected one. Without this check, a reset or a restore could stop
 // halfway and leave an app that can't start.
 func CheckDeletable(ctx context.Context, c *client.Client, names []string) error {
-	if len(names) == 0 {
-		return nil
-	}
 	denied, err := c.Denied(ctx, kmsg.ACLOperationDelete, names...)
 	if err != nil {
 		return err
@@ -57,7 +54,7 @@ func CheckDeletable(ctx context.Context, c *client.Client, names []string) error
 	if len(denied) > 0 {
 		return fmt.Errorf("%w to delete the topics %s: %s", client.ErrNotAuthorized, strings.Join(denied, ", "), deploy.GrantAdvice)
 	}
-	found, err := c.Topics(ctx, names...)
+	found, err := c.FindTopics(ctx, names)
 	if err != nil {
 		return err
 	}
@@ -80,10 +77,7 @@ const poll = 50 * time.Millisecond
 
 // DeleteTopics deletes topics and waits until they are gone, so that the app does not find them at its next start.
 func DeleteTopics(ctx context.Context, c *client.Client, names ...string) error {
-	if len(names) == 0 {
-		return nil
-	}
-	topics, err := c.Topics(ctx, names...)
+	topics, err := c.FindTopics(ctx, names)
 	if err != nil {
 		return err
 	}

@@ -198,10 +198,7 @@ func noteInFlight(ctx context.Context, c *client.Client, compared *deploy.Compar
 // of a new topic yet, so each missing topic is confirmed with the controller.
 func ForgetDeleted(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
 	names := m.InternalTopics()
-	if len(names) == 0 {
-		return nil
-	}
-	topics, err := c.Topics(ctx, names...)
+	topics, err := c.FindTopics(ctx, names)
 	if err != nil {
 		return err
 	}

@@ -16,10 +16,7 @@ import (
 // move to this cluster has left records behind.
 func ReadLosses(ctx context.Context, c *client.Client, running *deploy.Manifest, inputs []string, commits deploy.Commits) (map[string]deploy.Loss, error) {
 	losses := map[string]deploy.Loss{}
-	if len(inputs) == 0 {
-		return losses, nil
-	}
-	topics, err := c.Topics(ctx, inputs...)
+	topics, err := c.FindTopics(ctx, inputs)
 	if err != nil {
 		return nil, err
 	}

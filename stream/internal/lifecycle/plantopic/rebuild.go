@@ -64,10 +64,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 // latest offsets are the last stable ones.
 func ListOffsets(ctx context.Context, c *client.Client, names []string, which int64) (plan.Offsets, error) {
 	all := plan.Offsets{}
-	if len(names) == 0 {
-		return all, nil
-	}
-	topics, err := c.Topics(ctx, names...)
+	topics, err := c.FindTopics(ctx, names)
 	if err != nil {
 		return nil, err
 	}

@@ -175,10 +175,7 @@ func (r *Series) outdated(commits Commits) (partitions []client.Partition) {
 // checkMissingTopics returns an error if a topic has been created since the last complete read.
 func (r *Series) checkMissingTopics(ctx context.Context) error {
 	missing := slices.DeleteFunc(slices.Clone(r.base.asked), func(name string) bool { return r.base.Topics[name] != nil })
-	if len(missing) == 0 {
-		return nil
-	}
-	found, err := r.client.Topics(ctx, missing...)
+	found, err := r.client.FindTopics(ctx, missing)
 	if len(found) > 0 {
 		return fmt.Errorf("topics %q have been created", slices.Sorted(maps.Keys(found)))
 	}

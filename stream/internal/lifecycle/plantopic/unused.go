@@ -2,6 +2,7 @@ package plantopic
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -23,13 +24,12 @@ func UnusedTopics(ctx context.Context, c *client.Client, m *deploy.Manifest) ([]
 	if err != nil {
 		return nil, err
 	}
-	if retired := m.UnusedTopics(); len(retired) > 0 {
-		found, err := c.Topics(ctx, retired...) // unlike a listing, this fails if the client may not see a topic
-		if err != nil {
-			return nil, err
-		}
-		unused = append(unused, slices.DeleteFunc(retired, func(name string) bool { return found[name] == nil })...)
+	retired := m.UnusedTopics()
+	found, err := c.FindTopics(ctx, retired) // unlike a listing, this fails if the client may not see a topic
+	if err != nil {
+		return nil, err
 	}
+	unused = slices.AppendSeq(unused, maps.Keys(found))
 	slices.Sort(unused)
 	return unused, nil
 }

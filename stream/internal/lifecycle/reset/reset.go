@@ -322,9 +322,6 @@ func (r *reset) waiting(ctx context.Context, places []deploy.Place, committed pl
 
 // targets returns the app's new starting offsets.
 func (r *reset) targets(ctx context.Context, partitions []client.Partition) (map[client.Partition]int64, error) {
-	if len(partitions) == 0 {
-		return nil, nil
-	}
 	at, ends, err := r.cfg.Client.Bounds(ctx, partitions, false)
 	if err == nil && !r.cfg.Time.IsZero() {
 		at, err = r.cfg.Client.ListOffsets(ctx, partitions, r.cfg.Time.UnixMilli(), false)

@@ -349,9 +349,6 @@ func (s *save) noteRanges(ctx context.Context) error {
 	for _, t := range s.index.Topics {
 		all = append(all, s.found[t.Name].All()...)
 	}
-	if len(all) == 0 {
-		return nil
-	}
 	starts, ends, err := s.Client.Bounds(ctx, all, false)
 	if err != nil {
 		return err

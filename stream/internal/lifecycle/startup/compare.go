@@ -110,10 +110,7 @@ func (c *Checker) missingOutputs(ctx context.Context) ([]string, error) {
 		}
 		return slices.Contains(read, name) || (!slices.Contains(written, name) && !slices.Contains(c.topics.Plan().Globals, name))
 	})
-	if len(outputs) == 0 {
-		return nil, nil
-	}
-	found, err := c.client.Topics(ctx, outputs...)
+	found, err := c.client.FindTopics(ctx, outputs)
 	return slices.DeleteFunc(outputs, func(name string) bool { return found[name] != nil }), err
 }
 

@@ -131,10 +131,7 @@ func (c *cluster) collectedChangelogs(ctx context.Context) (names []string, err 
 			names = append(names, plan.ChangelogTopic(c.cfg.Worker.App, *b.Previous))
 		}
 	}
-	if len(names) == 0 {
-		return nil, nil
-	}
-	existing, err := c.cfg.Client.Topics(ctx, names...)
+	existing, err := c.cfg.Client.FindTopics(ctx, names)
 	return slices.DeleteFunc(names, func(name string) bool { return existing[name] == nil }), err
 }
 
