@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -139,14 +138,8 @@ func isVault(ctx context.Context, s *command.Session, topic string) bool {
 	return vaulttopic.Resembles(settings[topic]) && hasRecord(ctx, s, topic, isHeartbeat)
 }
 
-// hasRecord reports whether partition 0 of a topic contains a record whose key satisfies wanted.
+// hasRecord reports whether partition 0 of a topic contains a record whose key satisfies wanted. An unreadable topic has none.
 func hasRecord(ctx context.Context, s *command.Session, topic string, wanted func(key string) bool) bool {
-	errFound := errors.New("found")
-	_, err := s.ReadToEnd(ctx, client.Partition{Topic: topic}, 0, func(r *plan.Record) error {
-		if wanted(string(r.Key)) {
-			return errFound
-		}
-		return nil
-	})
-	return errors.Is(err, errFound)
+	found, _ := s.HasRecord(ctx, client.Partition{Topic: topic}, 0, func(r *plan.Record) bool { return wanted(string(r.Key)) })
+	return found
 }

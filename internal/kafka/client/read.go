@@ -33,6 +33,18 @@ func (c *Client) ReadCommitted(ctx context.Context, p Partition, from, to int64,
 	return c.readRetained(ctx, p, from, to, true, each)
 }
 
+// HasRecord reports whether [Client.ReadToEnd] finds a wanted record. It stops at the first one.
+func (c *Client) HasRecord(ctx context.Context, p Partition, from int64, isWanted func(*record.Record) bool) (found bool, err error) {
+	_, err = c.ReadToEnd(ctx, p, from, func(r *record.Record) error {
+		found = isWanted(r)
+		if found {
+			return io.EOF
+		}
+		return nil
+	})
+	return found, err
+}
+
 // readRetained reads the part of a range that retention hasn't deleted yet.
 func (c *Client) readRetained(ctx context.Context, p Partition, from, to int64, committed bool, each func(*record.Record) error) error {
 	if from >= to {
@@ -46,8 +58,9 @@ func (c *Client) readRetained(ctx context.Context, p Partition, from, to int64, 
 }
 
 // ReadRange passes a partition's records in the offset range [from, to) to the callback, in order, and stops at the
-// callback's first error. The range must not extend past the end of the partition. Deleted records are skipped. If
-// committed is true, so are records from open and aborted transactions. A record is valid only during the callback.
+// callback's first error, which it returns unless it is [io.EOF]. The range must not extend past the end of the partition.
+// Deleted records are skipped. If committed is true, so are records from open and aborted transactions. A record is
+// valid only during the callback.
 func (c *Client) ReadRange(ctx context.Context, p Partition, from, to int64, committed bool, each func(*record.Record) error) error {
 	if from >= to {
 		return nil

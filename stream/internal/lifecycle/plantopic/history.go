@@ -233,16 +233,7 @@ func hasCopyOf(ctx context.Context, c *client.Client, p client.Partition, w chec
 	if err != nil || from < 0 {
 		return false, err
 	}
-	_, err = c.ReadToEnd(ctx, p, from, func(r *plan.Record) error {
-		if r.Fingerprint() == w.Fingerprint {
-			return errFound
-		}
-		return nil
-	})
-	if errors.Is(err, errFound) {
-		return true, nil
-	}
-	return false, err
+	return c.HasRecord(ctx, p, from, func(r *plan.Record) bool { return r.Fingerprint() == w.Fingerprint })
 }
 
 // CheckInput detects an input that has lost records which the app already processed. New records could reuse their

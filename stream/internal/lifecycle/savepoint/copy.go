@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"maps"
 	"math"
@@ -62,8 +63,6 @@ func (r *restore) findPlaces() error {
 	return nil
 }
 
-var errEnough = errors.New("enough records")
-
 // match pairs an offset in the savepoint with the offset of the same position on the cluster.
 type match struct{ saved, found int64 }
 
@@ -74,7 +73,7 @@ func (r *restore) follow(ctx context.Context, t *topic, partition int, at match)
 	nextSaved, stop := iter.Pull(func(yield func(*plan.Record) bool) {
 		readErr = eachSaved(r.Dir, t.Parts[partition], at.saved, func(record *plan.Record) error {
 			if !yield(record) {
-				return errEnough
+				return io.EOF
 			}
 			return nil
 		})
@@ -84,7 +83,7 @@ func (r *restore) follow(ctx context.Context, t *topic, partition int, at match)
 	err := r.Client.ReadCommitted(ctx, p, at.found, client.LatestOffset, func(found *plan.Record) error {
 		record, ok := nextSaved()
 		if !ok {
-			return cmp.Or(readErr, errEnough)
+			return cmp.Or(readErr, io.EOF)
 		}
 		if record.Fingerprint() != found.Fingerprint() {
 			return fmt.Errorf("its record at offset %d is not the one that the savepoint has there", found.Offset)
@@ -93,9 +92,6 @@ func (r *restore) follow(ctx context.Context, t *topic, partition int, at match)
 		at = match{saved: record.Offset + 1, found: found.Offset + 1}
 		return nil
 	})
-	if errors.Is(err, errEnough) {
-		err = nil
-	}
 	return at, err
 }
 
@@ -220,11 +216,11 @@ func (r *restore) findInMirror(ctx context.Context, t *topic, partition int) err
 	if err := r.Client.ReadCommitted(ctx, p, from, client.LatestOffset, func(record *plan.Record) error {
 		skip--
 		if skip < 0 {
-			return errEnough
+			return io.EOF
 		}
 		next = record.Offset + 1
 		return nil
-	}); err != nil && !errors.Is(err, errEnough) {
+	}); err != nil {
 		return err
 	}
 	end, err := r.follow(ctx, t, partition, match{saved: at.Unread, found: next})
