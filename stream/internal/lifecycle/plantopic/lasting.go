@@ -21,6 +21,12 @@ func LastingFormatsOf(r transition.Record) (*deploy.Manifest, error) {
 	return m.LastingFormats(), nil
 }
 
+// Lasting returns the app's [LastingFormatsOf].
+func (h History) Lasting() *deploy.Manifest {
+	lasting, _ := LastingFormatsOf(h.Record) // can't fail: ReadHistory has decoded the same manifest
+	return lasting
+}
+
 // FormatConflicts returns the refusals that even a reset wouldn't resolve, see [deploy.Manifest.FormatConflicts]. A topic
 // that is empty or deleted causes no conflict.
 func FormatConflicts(ctx context.Context, c *client.Client, program *deploy.Manifest) ([]deploy.Difference, error) {

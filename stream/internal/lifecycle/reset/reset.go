@@ -80,10 +80,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	r.manifest = r.basis.Manifest
-	r.lastingFormats, err = plantopic.LastingFormatsOf(r.basis.Record)
-	if err != nil {
-		return err
-	}
+	r.lastingFormats = r.basis.Lasting()
 	if err := plantopic.CheckNotAdopted(ctx, r.cfg.Client, r.cfg.ID); err != nil {
 		return err
 	}

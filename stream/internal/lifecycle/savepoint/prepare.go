@@ -1,6 +1,7 @@
 package savepoint
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,11 +113,8 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 	if err != nil {
 		return fmt.Errorf("app %q: %w", a.ID, err)
 	}
-	now := &present{Basis: basis, manifest: basis.Manifest, encoded: basis.Record.Manifest}
-	now.lasting, err = plantopic.LastingFormatsOf(basis.Record)
-	if err != nil {
-		return err
-	}
+	now := &present{Basis: basis, lasting: basis.Lasting(), encoded: basis.Record.Manifest}
+	now.manifest = cmp.Or(basis.Manifest, &deploy.Manifest{App: a.ID})
 	if now.Unfinished.Kind == transition.Restore {
 		var earlier progress
 		if err := now.Unfinished.DecodeDetail(&earlier); err != nil {
@@ -124,11 +122,8 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 		}
 		r.progress.Rewound[a.ID] = earlier.Rewound[a.ID]
 	}
-	ran := now.manifest != nil && now.AtHome && !now.Copied
+	ran := basis.Manifest != nil && now.AtHome && !now.Copied
 	r.present[a.ID] = now
-	if now.manifest == nil {
-		now.manifest = &deploy.Manifest{App: a.ID}
-	}
 	now.decoded = plantopic.SalvageOffsets(now.Offsets)
 	for p, o := range now.decoded {
 		t := r.found[p.Topic]

@@ -110,10 +110,7 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, basis *offline.B
 	}
 	a = &app{ID: id, Manifest: basis.Manifest}
 	if a.Manifest == nil {
-		a.Lasting, err = plantopic.LastingFormatsOf(basis.Record)
-		if err != nil {
-			return nil, nil, err
-		}
+		a.Lasting = basis.Lasting()
 	}
 	a.Offsets, err = s.selectOffsets(a, basis.Offsets)
 	if err != nil {
