@@ -17,7 +17,7 @@ const downstreamRemedy = "start a version that writes to a new topic with --rese
 func (r *reset) checkDownstream(ctx context.Context) (err error) {
 	var repeated []string
 	for _, in := range r.report.Inputs {
-		if mayRepeat(in) && (r.manifest == nil || !r.manifest.Continues(in.Topic)) {
+		if mayRepeat(in) && !r.manifest.Continues(in.Topic) {
 			repeated = append(repeated, in.Topic)
 		}
 	}
@@ -36,7 +36,7 @@ func (r *reset) repeatedOutputs() []string {
 	switch {
 	case r.cfg.Next != nil:
 		return slices.DeleteFunc(r.cfg.Next.Outputs(), func(output string) bool { return !slices.Contains(written, output) })
-	case r.manifest != nil:
+	case r.hasPlan():
 		return r.manifest.Outputs()
 	}
 	return written

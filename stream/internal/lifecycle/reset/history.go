@@ -18,7 +18,7 @@ import (
 
 // findInexact fills in [report.Reset.Inexact].
 func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic, committed plantopic.Offsets) error {
-	if r.manifest == nil {
+	if !r.hasPlan() {
 		return nil
 	}
 	var reread []string

@@ -13,7 +13,7 @@ import (
 
 // planCorrections records which keyed outputs the app will correct, and spares the topics that it needs for that.
 func (r *reset) planCorrections(ctx context.Context, topics map[string]*client.Topic, committed plantopic.Offsets) error {
-	if r.manifest == nil {
+	if !r.hasPlan() {
 		return nil
 	}
 	outputs, err := offline.KeyedOutputs(ctx, r.cfg.Client, r.manifest, topics)
@@ -45,7 +45,7 @@ func (r *reset) findLastCopies(gaps []deploy.Gap, topics map[string]*client.Topi
 		isGone := func(topic string) bool {
 			wasReplaced := topics[topic] == nil || slices.Contains(o.FormerInputs, topic) || r.ranWithOtherTopic(topics[topic])
 			isWrong := func(gap deploy.Gap) bool { return gap.Operator == o.Operator && gap.Topic == topic }
-			mayLackRecords := wasReplaced && !o.HasWindows && !r.hasEvents(topic) // an import has verified the events
+			mayLackRecords := wasReplaced && !o.HasWindows && !r.manifest.ReadsEvents(topic) // an import has verified the events
 			return mayLackRecords || slices.ContainsFunc(gaps, isWrong)
 		}
 		inputs := slices.Concat(o.Inputs, o.FormerInputs)

@@ -24,7 +24,7 @@ func (r *reset) keepsOffset(o checkpoint.Commit, t *client.Topic) bool {
 	switch {
 	case o.Checkpoint.IsForOtherTopic(t.ID):
 		return false
-	case r.manifest == nil:
+	case !r.hasPlan():
 		// The app hasn't run since the last reset, so only the checkpoint says whether the input feeds a Permanent store.
 		// If the checkpoint is unreadable, the offset that the last reset chose is the only safe one.
 		return o.Checkpoint.Reset.Continues || o.Unreadable != nil
@@ -44,9 +44,6 @@ func (r *reset) ranWithOtherTopic(t *client.Topic) bool {
 
 // emptiedStores names the stores that the reset deletes but can't recompute, because topic won't be reread.
 func (r *reset) emptiedStores(topic string) (names []string) {
-	if r.manifest == nil {
-		return nil
-	}
 	for _, s := range r.manifest.StoresOfKeptInput(topic) {
 		if !s.Permanent {
 			names = append(names, s.Name)
@@ -62,7 +59,7 @@ func (r *reset) checkRisks(ctx context.Context, committed plantopic.Offsets) err
 		return fmt.Errorf("an unfinished %s may have written only a part of the topics %s, which a reset keeps: run %s again; or, %s",
 			u.Kind, strings.Join(u.Filled, ", "), u.Command(), remedy(false, committed))
 	}
-	if r.manifest == nil || r.cfg.AcceptLostRecords {
+	if !r.hasPlan() || r.cfg.AcceptLostRecords {
 		return nil
 	}
 	risks, err := r.risksOfLostEvents(ctx)
@@ -169,7 +166,7 @@ func (r *reset) risksOfLostEvents(ctx context.Context) (risks []string, err erro
 		}
 	}
 	for _, t := range r.manifest.Topics {
-		if !r.hasEvents(t.Topic) || len(r.manifest.StoresOfKeptInput(t.Topic)) == 0 {
+		if !r.manifest.ReadsEvents(t.Topic) || len(r.manifest.StoresOfKeptInput(t.Topic)) == 0 {
 			continue
 		}
 		wasImported, err := plantopic.HasReadPredecessor(ctx, r.cfg.Client, r.cfg.ID, t.Topic)

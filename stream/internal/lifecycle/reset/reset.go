@@ -3,6 +3,7 @@
 package reset
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,7 +58,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 type reset struct {
 	cfg      Config
 	basis    *offline.Basis
-	manifest *deploy.Manifest // the deployed plan, or nil if the app hasn't run since the last reset
+	manifest *deploy.Manifest // the deployed plan, which is empty unless hasPlan
 	offsets  plantopic.Offsets
 	report   Report
 	// corrected lists the outputs that the app will correct.
@@ -70,6 +71,9 @@ type reset struct {
 	lastingFormats *deploy.Manifest
 }
 
+// hasPlan reports whether the app has run since its last reset.
+func (r *reset) hasPlan() bool { return r.basis.Manifest != nil }
+
 // prepare plans the reset and fills in the report, without changing anything.
 func (r *reset) prepare(ctx context.Context) (err error) {
 	r.basis, err = r.cfg.ReadStopped(ctx)
@@ -79,7 +83,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if err := r.basis.CheckReplaceable(); err != nil {
 		return err
 	}
-	r.manifest = r.basis.Manifest
+	r.manifest = cmp.Or(r.basis.Manifest, &deploy.Manifest{App: r.cfg.ID})
 	r.lastingFormats = r.basis.Lasting()
 	if err := plantopic.CheckNotAdopted(ctx, r.cfg.Client, r.cfg.ID); err != nil {
 		return err
@@ -89,19 +93,17 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	committed := plantopic.SalvageOffsets(fetched)
-	if r.manifest == nil && !committed.HasCheckpoint() && r.basis.Unfinished.Kind == "" && !r.basis.Copied {
+	if !r.hasPlan() && !committed.HasCheckpoint() && r.basis.Unfinished.Kind == "" && !r.basis.Copied {
 		return plantopic.ErrNoApp
 	}
 	inputs := make(map[string]bool)
-	if r.manifest != nil {
-		for _, t := range r.manifest.Topics {
-			inputs[t.Topic] = inputs[t.Topic] || t.Role == "source"
-			if t.HoldsDeadLetters() {
-				r.report.DeadLetters = append(r.report.DeadLetters, t.Topic)
-			}
-			if t.Feed != "" {
-				r.report.Sources = append(r.report.Sources, t.Feed)
-			}
+	for _, t := range r.manifest.Topics {
+		inputs[t.Topic] = inputs[t.Topic] || t.Role == "source"
+		if t.HoldsDeadLetters() {
+			r.report.DeadLetters = append(r.report.DeadLetters, t.Topic)
+		}
+		if t.Feed != "" {
+			r.report.Sources = append(r.report.Sources, t.Feed)
 		}
 	}
 	for p := range committed {
@@ -109,7 +111,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	}
 	obsolete := r.basis.Unfinished.Obsolete
 	read := slices.AppendSeq(slices.Clone(obsolete), maps.Keys(inputs))
-	disposable := slices.Concat(obsolete, deploy.DisposableTopics(r.cfg.ID, r.manifest, read)) // see risksOfQueuedRedrives
+	disposable := slices.Concat(obsolete, deploy.DisposableTopics(r.cfg.ID, r.basis.Manifest, read)) // see risksOfQueuedRedrives
 	topics, err := r.cfg.Client.Topics(ctx)
 	if err != nil {
 		return err
@@ -189,10 +191,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	}
 	r.offsets = make(plantopic.Offsets, len(partitions))
 	commits := committed.ByTopic()
-	var rolledUpUntil int64 // the event time up to which the app's rollups have written results
-	if r.manifest != nil {
-		rolledUpUntil = r.manifest.Rewound(commits)
-	}
+	rolledUpUntil := r.manifest.Rewound(commits) // the event time up to which the app's rollups have written results
 	for _, p := range partitions {
 		topic := topics[p.Topic]
 		input := report.ResetInput{Topic: p.Topic, Partition: p.Partition, From: -1}
@@ -210,7 +209,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 			input.Feeds = state[p.Topic]
 			input.Resized = r.isResized(topic, previous)
 			input.Cut = previous.Checkpoint.Provenance.Cut
-			isRepeated := r.manifest == nil && previous.Checkpoint.Reset.FedState && previous.Checkpoint.IsFor(topic.ID)
+			isRepeated := !r.hasPlan() && previous.Checkpoint.Reset.FedState && previous.Checkpoint.IsFor(topic.ID)
 			if isRepeated && !r.cfg.AcceptLostRecords {
 				// Only the next program can tell whether it needs the records that have expired since the last reset.
 				targets[p] = min(targets[p], previous.Offset)
@@ -225,7 +224,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	}
 	switch {
 	case !r.report.ReadsAgain():
-	case r.manifest == nil:
+	case !r.hasPlan():
 		r.report.Outputs = []string{"all of its outputs"}
 	default:
 		r.report.Outputs = r.manifest.Outputs()
@@ -266,7 +265,7 @@ func rewoundCommit(previous checkpoint.Commit, topic *client.Topic, offset, reac
 // A reset deletes the data from which this mapping is derived. So that the app can be reset again before it has
 // run, the new offsets record which inputs fed state.
 func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map[string][]string, error) {
-	if r.manifest == nil {
+	if !r.hasPlan() {
 		state := map[string][]string{}
 		for p, o := range committed {
 			if o.Checkpoint.Reset.FedState {
@@ -276,10 +275,6 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 		return state, nil
 	}
 	places := r.manifest.Places()
-	sinks := map[string]bool{}
-	for _, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) {
-		sinks[t.Topic] = t.Role == "sink"
-	}
 	for _, t := range r.manifest.RetiredRepartitions {
 		if t.Role == "sink" { // Places omits removed sinks, but their topics may still hold records
 			places = append(places, deploy.Place{Topic: t.Topic})
@@ -290,7 +285,7 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 		return nil, err
 	}
 	for _, p := range waiting {
-		if sinks[p.Topic] {
+		if slices.Contains(r.manifest.SinkTopics(), p.Topic) {
 			r.report.Unwritten = append(r.report.Unwritten, p.Topic)
 		}
 	}
@@ -368,9 +363,6 @@ func (r *reset) topicsUpstream() map[string][]string {
 	upstream := map[string][]string{}
 	for _, in := range r.report.Inputs {
 		upstream[in.Topic] = []string{in.Topic}
-	}
-	if r.manifest == nil {
-		return upstream
 	}
 	inputs := slices.Collect(maps.Keys(upstream))
 	for _, t := range slices.Concat(r.manifest.Repartitions, r.manifest.RetiredRepartitions) { // unless an operator says more

@@ -15,23 +15,15 @@ func (r *reset) isResized(topic *client.Topic, previous checkpoint.Commit) bool 
 	hasFewerPartitions := func(s deploy.ManifestStore) bool {
 		return slices.Contains(s.Sources, topic.Name) && s.Partitions > 0 && int(s.Partitions) < len(topic.Partitions)
 	}
-	needsRescale := r.manifest != nil && slices.ContainsFunc(r.manifest.Stores, hasFewerPartitions)
+	needsRescale := slices.ContainsFunc(r.manifest.Stores, hasFewerPartitions)
 	wasRescaled := previous.Checkpoint.Input.Split.From > 0
-	return (needsRescale || wasRescaled) && !r.hasEvents(topic.Name)
-}
-
-// hasEvents reports whether topic holds an entity's events. Added partitions do no harm to such a topic, because a
-// task also looks for a key's events in the key's previous partition.
-func (r *reset) hasEvents(topic string) bool {
-	return r.manifest != nil && r.manifest.ReadsEvents(topic)
+	// Added partitions do no harm to an entity's events, because a task also looks for a key's events in its previous partition.
+	return (needsRescale || wasRescaled) && !r.manifest.ReadsEvents(topic.Name)
 }
 
 // checkEntitiesFit refuses a reset while an entity needs a rescale. Only a rescale can move the entity's timeouts and
 // outcomes, and it needs the plan and the offsets, which the reset would delete.
 func (r *reset) checkEntitiesFit(found map[string]*client.Topic) error {
-	if r.manifest == nil {
-		return nil
-	}
 	for _, t := range r.manifest.Topics {
 		now := found[t.Topic]
 		if now == nil || t.Role != "source" || !r.hasCommands(t.Topic) || r.ranWithOtherTopic(now) {
