@@ -207,16 +207,8 @@ func ForgetDeleted(ctx context.Context, c *client.Client, m *deploy.Manifest) er
 	return err
 }
 
-// ReadCommits returns the committed offsets of an app. With final, it waits for open transactions, which a running app almost always has.
+// ReadCommits returns the result of [FetchOffsets] by topic.
 func ReadCommits(ctx context.Context, c *client.Client, app string, final bool) (deploy.Commits, error) {
-	read := c.CommittedSoFar
-	if final {
-		read = c.CommittedOffsets
-	}
-	fetched, err := read(ctx, app, nil)
-	if err != nil {
-		return nil, err
-	}
-	offsets, err := DecodeOffsets(app, fetched)
+	offsets, err := FetchOffsets(ctx, c, app, final)
 	return offsets.ByTopic(), err
 }

@@ -17,7 +17,17 @@ type Offsets map[client.Partition]checkpoint.Commit
 
 // ReadOffsets returns all of an app's committed offsets. It doesn't wait for open transactions.
 func ReadOffsets(ctx context.Context, c *client.Client, app string) (Offsets, error) {
-	fetched, err := c.CommittedSoFar(ctx, app, nil)
+	return FetchOffsets(ctx, c, app, false)
+}
+
+// FetchOffsets returns all of an app's committed offsets. With final, it waits for open transactions, which a running app almost
+// always has.
+func FetchOffsets(ctx context.Context, c *client.Client, app string, final bool) (Offsets, error) {
+	fetch := c.CommittedSoFar
+	if final {
+		fetch = c.CommittedOffsets
+	}
+	fetched, err := fetch(ctx, app, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -104,15 +104,7 @@ func (r *rescale) checkInFlight(ctx context.Context, committed plantopic.Offsets
 
 // committed returns the offsets of the app. Unless the app is running, it waits for the last transactions of its processes.
 func (r *rescale) committed(ctx context.Context) (plantopic.Offsets, error) {
-	fetch := r.Client.CommittedOffsets
-	if r.isRunning {
-		fetch = r.Client.CommittedSoFar
-	}
-	fetched, err := fetch(ctx, r.App, nil)
-	if err != nil {
-		return nil, err
-	}
-	committed, err := plantopic.DecodeOffsets(r.App, fetched)
+	committed, err := plantopic.FetchOffsets(ctx, r.Client, r.App, !r.isRunning)
 	if err == nil && !committed.HasCheckpoint() {
 		err = fmt.Errorf("the cluster has no committed offsets to match the app's state: %s", r.resetAdvice())
 	}
