@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
-	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -50,9 +49,6 @@ type RescaleReport struct {
 //
 // Rescale returns [stream.ErrNoApp] if the app has never run, or has neither stores nor internal topics.
 func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options RescaleOptions) (*RescaleReport, error) {
-	if err := member.CheckAppID(cfg.AppID); err != nil {
-		return nil, err
-	}
 	if options.Partitions < 1 {
 		return nil, fmt.Errorf("stream: RescaleOptions.Partitions is %d: set it to the new number of partitions", options.Partitions)
 	}
