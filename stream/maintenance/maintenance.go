@@ -41,6 +41,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/terminal"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/entity/follow"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -158,10 +159,7 @@ func (j *job) connect() (*client.Client, error) {
 	if _, err := j.newApp(); err != nil {
 		return nil, err
 	}
-	c := j.config
-	return client.New(client.Config{
-		Bootstrap: c.Bootstrap, Dialer: c.Dialer, TLS: c.TLS, SASL: c.SASL, ClientID: c.AppID, Logger: c.Logger, RetryTimeout: c.StartTimeout,
-	})
+	return follow.Connect(*j.config, j.config.AppID)
 }
 
 func (j *job) warn(warnings []string) {
