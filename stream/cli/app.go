@@ -31,7 +31,8 @@ func addAllowTopic(cmd *cobra.Command) {
 	cmd.Flags().StringSlice("allow-topic", nil, "let the command use this `TOPIC`, although no ACL shows that the app's own user may")
 }
 
-const acceptDuplicatesUsage = "go ahead even if the downstream app with this `NAME` will count results twice, or this operator will repeat its calls"
+const acceptDuplicatesUsage = "go ahead even if the downstream app with this `NAME` will count results twice, " +
+	"or this operator will repeat its calls"
 
 // confirm shows a dry run's warnings, if there are any, and returns an error unless the user wants to go ahead. withYes says what
 // --yes would do.

@@ -99,10 +99,7 @@ func (Apps) CheckResume(ctx context.Context, s *command.Session, group string, c
 		return errors.New("the app has been reset since")
 	}
 	// A successor does no harm, unless the app has read from it, or a deploy has missed the deleted checkpoints.
-	ranWithOther := slices.ContainsFunc(manifest.Topics, func(t deploy.ManifestTopic) bool {
-		return t.Topic == in.Name && t.ID != "" && t.ID != plantopic.ManifestID(in.OriginalID)
-	})
-	if ranWithOther && backfilled < manifest.Generation {
+	if plantopic.RanWithOther(manifest, in.Name, in.OriginalID) && backfilled < manifest.Generation {
 		return errors.New("the app has since been deployed with another topic of that name")
 	}
 	// Only newer marks count. If the deleted topic was itself a copy, an older one may name its predecessor.

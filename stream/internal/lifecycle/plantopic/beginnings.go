@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 // Beginnings records, by topic, the offsets at which sources with [plan.Latest] began on the app's first start.
@@ -146,4 +147,10 @@ func ManifestID(id [16]byte) string {
 		return ""
 	}
 	return base64.RawURLEncoding.EncodeToString(id[:])
+}
+
+// RanWithOther reports whether a manifest shows that its app last ran with another topic of this name, which had a different ID.
+func RanWithOther(m *deploy.Manifest, topic string, id [16]byte) bool {
+	isOther := func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.ID != "" && t.ID != ManifestID(id) }
+	return slices.ContainsFunc(m.Topics, isOther)
 }

@@ -43,7 +43,8 @@ func (r *reset) planCorrections(ctx context.Context, topics map[string]*client.T
 func (r *reset) findLastCopies(gaps []deploy.Gap, topics map[string]*client.Topic) {
 	for _, o := range r.corrected {
 		isGone := func(topic string) bool {
-			wasReplaced := topics[topic] == nil || slices.Contains(o.FormerInputs, topic) || r.ranWithOtherTopic(topics[topic])
+			now := topics[topic]
+			wasReplaced := now == nil || slices.Contains(o.FormerInputs, topic) || plantopic.RanWithOther(r.manifest, topic, now.ID)
 			isWrong := func(gap deploy.Gap) bool { return gap.Operator == o.Operator && gap.Topic == topic }
 			mayLackRecords := wasReplaced && !o.HasWindows && !r.manifest.ReadsEvents(topic) // an import has verified the events
 			return mayLackRecords || slices.ContainsFunc(gaps, isWrong)

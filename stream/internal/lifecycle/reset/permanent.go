@@ -28,18 +28,10 @@ func (r *reset) keepsOffset(o checkpoint.Commit, t *client.Topic) bool {
 		// The app hasn't run since the last reset, so only the checkpoint says whether the input feeds a Permanent store.
 		// If the checkpoint is unreadable, the offset that the last reset chose is the only safe one.
 		return o.Checkpoint.Reset.Continues || o.Unreadable != nil
-	case o.Unreadable != nil && r.ranWithOtherTopic(t):
+	case o.Unreadable != nil && plantopic.RanWithOther(r.manifest, t.Name, t.ID):
 		return false
 	}
 	return r.manifest.Continues(t.Name)
-}
-
-// ranWithOtherTopic reports whether t has been recreated since the app last ran, judging by the topic ID in the
-// manifest.
-func (r *reset) ranWithOtherTopic(t *client.Topic) bool {
-	return slices.ContainsFunc(r.manifest.Topics, func(ran deploy.ManifestTopic) bool {
-		return ran.Topic == t.Name && ran.ID != "" && ran.ID != plantopic.ManifestID(t.ID)
-	})
 }
 
 // emptiedStores names the stores that the reset deletes but can't recompute, because topic won't be reread.

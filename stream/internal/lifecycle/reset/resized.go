@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // isResized reports whether an input determines how state is partitioned, and has gained partitions. Rereading such a topic
@@ -26,7 +27,7 @@ func (r *reset) isResized(topic *client.Topic, previous checkpoint.Commit) bool 
 func (r *reset) checkEntitiesFit(found map[string]*client.Topic) error {
 	for _, t := range r.manifest.Topics {
 		now := found[t.Topic]
-		if now == nil || t.Role != "source" || !r.hasCommands(t.Topic) || r.ranWithOtherTopic(now) {
+		if now == nil || t.Role != "source" || !r.hasCommands(t.Topic) || plantopic.RanWithOther(r.manifest, now.Name, now.ID) {
 			continue
 		}
 		if count := int32(len(now.Partitions)); t.Partitions > 0 && count > t.Partitions {
