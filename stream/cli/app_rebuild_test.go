@@ -71,7 +71,11 @@ func TestRebuildIsPartOfItsApp(t *testing.T) {
 	}
 
 	stopOld = start(1)
-	await.True(t, "the previous version is back", func() bool { return len(l.describeApp(id).Processes) == 1 })
+	// Only tasks prove that the next version's handover was abandoned. During a rebalance, any member is listed as serving.
+	await.True(t, "the previous version is back", func() bool {
+		serving := l.describeApp(id).Processes
+		return len(serving) == 1 && len(serving[0].Tasks) > 0
+	})
 	release()
 	expect("rebuilding totals: caught up")
 	expect("deploy: 1 serving, 1 prepared, 0 preparing")
