@@ -155,6 +155,40 @@ func TestOuterJoinIsWidened(t *testing.T) {
 	r.expect(r.events, "covered=true paid-late=false prepaid=false unpaid=false")
 }
 
+// A recently changed join is rebuilt along with the stores downstream. If the change stopped being recent during that rebuild,
+// the new process used to exit, because it seemed to need a different rebuild.
+func TestRebuildOutlastsTheChangeOfAJoin(t *testing.T) {
+	r := newRebuilding(t)
+	orders, payments := r.topic("orders", 1), r.topic("payments", 1)
+	joining := func(within time.Duration, version int) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			from(orders).Join("paid", from(payments), topology.Within(within), func(_, _ string) string { return strconv.Itoa(version) }).
+				GroupByKey().Reduce("all", concatenate, topology.Version(version)).To(textTopic(r.rows))
+		})
+	}
+	orderAndPay := func(key string, at int) {
+		r.produce(orders, row(key, "order", minute(at)))
+		r.produce(payments, row(key, "payment", minute(at)))
+	}
+	orderAndPay("early", 10)
+	r.run(joining(10*time.Minute, 1))
+	old := r.start(joining(20*time.Minute, 1), nil)
+	old.reach(stream.Running)
+
+	const reason = "the join has changed, and a rebuild needs its results"
+	r.expectPlan(joining(20*time.Minute, 2), reason)
+	next := r.start(joining(20*time.Minute, 2), nil)
+	r.awaitReady(next)
+	orderAndPay("late", 10_000)
+	await.True(t, "a process that starts now would keep the join", func() bool {
+		compared := must(admin.ComparePlan(t.Context(), joining(20*time.Minute, 2), r.appConfig()))(t)
+		return !strings.Contains(compared.String(), reason)
+	})
+	old.stopped()
+	next.reach(stream.Running)
+	r.awaitRows(r.rows, map[string]string{"early": "2", "late": "2"})
+}
+
 func TestWindowedTableKeepsTheWindowsThatItsStoreHasExpired(t *testing.T) {
 	r := newRebuilding(t)
 	program := func(size time.Duration, version int, skipped string) *topology.Plan {

@@ -90,8 +90,18 @@ func (c *comparison) mixesWindows(was, now *ManifestStore) bool {
 
 // mayAwait reports whether a join's records from before a change could still find partners in a window. There was no change unless
 // its event time is positive.
+//
+// The answer decides whether a rebuild includes the join's store, so it must not change while the serving program advances. A
+// rebuild that has begun keeps its first answer. At worst, it recomputes a store that could have been kept by now.
 func (c *comparison) mayAwait(was *ManifestStore, w *plan.Windows, changedAt int64) bool {
-	return changedAt > 0 && c.history != nil && c.old.closedUntil(was, c.history.Commits) < changedAt+max(0, w.BeforeMS)+max(0, w.AfterMS)
+	if changedAt <= 0 || c.history == nil {
+		return false
+	}
+	commits := c.history.Commits
+	if pending := c.history.Pending; pending != nil {
+		commits = pending.compared.history.Commits
+	}
+	return c.old.closedUntil(was, commits) < changedAt+max(0, w.BeforeMS)+max(0, w.AfterMS)
 }
 
 // whyJoinDiffers explains how a join's store would differ from a recomputed one, although the deploy could keep it. Otherwise

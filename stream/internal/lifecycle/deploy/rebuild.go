@@ -83,6 +83,8 @@ type History struct {
 	// only within one incarnation.
 	Incarnation string
 	Commits     Commits
+	// Pending is the rebuild that the process has already begun for this deploy, or nil.
+	Pending *Rebuild
 	// Starts has the first retained offset of each input partition.
 	Starts plan.Offsets
 	// LostTombstones lists the compacted inputs that may have dropped tombstones which [Ledger.Previous] never read. It also

@@ -22,7 +22,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if err != nil {
 		return nil, err
 	}
-	h := &deploy.History{Commits: commits, AtLeastOnce: o.AtLeastOnce}
+	h := &deploy.History{Commits: commits, Pending: o.Pending, AtLeastOnce: o.AtLeastOnce}
 	var inputs []string
 	for _, t := range slices.Concat(running.Topics, program.Topics) {
 		if t.Role == "source" && !slices.Contains(inputs, t.Topic) {
