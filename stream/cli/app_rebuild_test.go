@@ -71,7 +71,7 @@ func TestRebuildIsPartOfItsApp(t *testing.T) {
 	}
 
 	stopOld = start(1)
-	// Only tasks prove that the next version's handover was abandoned. During a rebalance, any member is listed as serving.
+	// A process is listed as soon as it begins to join. Only its tasks prove that the next version's handover was abandoned.
 	await.True(t, "the previous version is back", func() bool {
 		serving := l.describeApp(id).Processes
 		return len(serving) == 1 && len(serving[0].Tasks) > 0
