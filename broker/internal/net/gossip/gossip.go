@@ -12,7 +12,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log"
 	"maps"
 	"net"
@@ -426,8 +425,6 @@ func memberOf(n *memberlist.Node) (Member, error) {
 // logWriter forwards memberlist's log at debug level, because memberlist recovers from the problems that it warns
 // about. It also looks for encryption errors, since memberlist has no other way to report gossip with the wrong key.
 type logWriter struct{ cfg *Config }
-
-var _ io.Writer = logWriter{}
 
 func (w logWriter) Write(line []byte) (int, error) {
 	text := strings.TrimSpace(string(line))

@@ -41,12 +41,11 @@ const maxResponseBytes = 256 << 20
 // Client connects this node to the others. It is safe for concurrent use.
 type Client struct {
 	cfg    Config
-	ctx    context.Context
+	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
 
 	mu     sync.Mutex
-	closed bool
 	lanes  map[laneKey]*lane
 	outbox map[int32]*outbox
 }
@@ -100,7 +99,7 @@ func (c *Client) Request(ctx context.Context, node int32, request kmsg.Request) 
 func (c *Client) RequestOn(ctx context.Context, node int32, name string, request kmsg.Request) (kmsg.Response, error) {
 	key := laneKey{node, "r:" + name}
 	c.mu.Lock()
-	if c.closed {
+	if c.ctx.Err() != nil {
 		c.mu.Unlock()
 		return nil, ErrClosed
 	}
@@ -128,7 +127,7 @@ func (c *Client) Probe(ctx context.Context, node int32) error {
 func (c *Client) Send(node int32, message []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed {
+	if c.ctx.Err() != nil {
 		return
 	}
 	o := c.outbox[node]
@@ -143,11 +142,10 @@ func (c *Client) Send(node int32, message []byte) {
 // Close closes all connections. Waiting requests fail.
 func (c *Client) Close() {
 	c.mu.Lock()
-	c.closed = true
+	c.cancel() // under the lock, so that no task starts afterwards
 	lanes := c.lanes
 	c.lanes = map[laneKey]*lane{}
 	c.mu.Unlock()
-	c.cancel()
 	for _, l := range lanes {
 		l.drop(ErrClosed)
 	}

@@ -127,10 +127,7 @@ func sayHello(ctx context.Context, conn net.Conn, cfg *Config, to int32, lane st
 	self := cfg.Self
 	cluster := cfg.ClusterID()
 	keys := secrets(cfg.Keys())
-	deadline := time.Now().Add(handshakeTimeout)
-	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
-		deadline = d
-	}
+	deadline, _ := ctx.Deadline() // connect has limited it to handshakeTimeout
 	if err := conn.SetDeadline(deadline); err != nil {
 		return hello{}, err
 	}

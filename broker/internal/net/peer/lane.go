@@ -106,7 +106,7 @@ func (l *lane) session(ctx context.Context) (*session, error) {
 	c := l.client
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed {
+	if c.ctx.Err() != nil {
 		conn.Close()
 		return nil, ErrClosed
 	}
@@ -236,13 +236,9 @@ const firstRead = 64 << 10
 
 // readGrowing reads n bytes. It grows its buffer as data arrives, rather than trusting n up front.
 func readGrowing(r io.Reader, n int) ([]byte, error) {
-	data := make([]byte, min(n, firstRead))
-	if _, err := io.ReadFull(r, data); err != nil {
-		return nil, err
-	}
+	data := []byte{}
 	for len(data) < n {
-		more := min(n-len(data), len(data))
-		grown := make([]byte, len(data)+more)
+		grown := make([]byte, min(n, max(firstRead, 2*len(data))))
 		copy(grown, data)
 		if _, err := io.ReadFull(r, grown[len(data):]); err != nil {
 			return nil, err

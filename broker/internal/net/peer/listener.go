@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -192,10 +193,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 	case <-l.closed:
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.err != nil {
-			return nil, l.err
-		}
-		return nil, net.ErrClosed
+		return nil, cmp.Or(l.err, net.ErrClosed)
 	}
 }
 

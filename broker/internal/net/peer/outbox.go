@@ -131,18 +131,15 @@ var errSilent = errors.New("the node does not acknowledge messages")
 // serve sends until the connection ends.
 func (o *outbox) serve(conn net.Conn) error {
 	var sent, confirmed atomic.Int64
-	ended := make(chan error, 1)
+	var readErr error // set before done is closed
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		acks := make([]byte, 1024)
-		for {
-			n, err := conn.Read(acks)
+		for readErr == nil {
+			var n int
+			n, readErr = conn.Read(acks)
 			confirmed.Add(int64(n))
-			if err != nil {
-				ended <- err
-				return
-			}
 		}
 	}()
 	defer func() {
@@ -157,8 +154,8 @@ func (o *outbox) serve(conn net.Conn) error {
 		select {
 		case <-o.client.ctx.Done():
 			return nil
-		case err := <-ended:
-			return err
+		case <-done:
+			return readErr
 		case <-silence.C:
 			if confirmed.Load() < overdue {
 				return errSilent

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -71,9 +72,7 @@ func (c *conn) take(batch []*pending) []*pending {
 		batch = append(batch, p)
 		c.bytes -= p.request.Size
 	}
-	n := copy(c.queue, c.queue[len(batch):])
-	clear(c.queue[n:])
-	c.queue = c.queue[:n]
+	c.queue = slices.Delete(c.queue, 0, len(batch))
 	c.room.Signal()
 	c.sending = true
 	return batch
