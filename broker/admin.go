@@ -63,10 +63,7 @@ func (b *Broker) startAdmin(context.Context) error {
 // exposeNode lets the admin port use the node. The port opens earlier, so that a node that waits for its cluster can be monitored.
 func (b *Broker) exposeNode(context.Context) error {
 	b.exposed.Store(true)
-	b.started("admin access", func(context.Context) error {
-		b.exposed.Store(false)
-		return nil
-	})
+	b.started("admin access", neverFails(func() { b.exposed.Store(false) }))
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // openAudit opens the audit log.
-func (b *Broker) openAudit() error {
+func (b *Broker) openAudit(context.Context) error {
 	logger := b.logger
 	if b.cfg.tuning.AuditLog != "" {
 		file, err := os.OpenFile(b.cfg.tuning.AuditLog, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)

@@ -49,17 +49,13 @@ func (b *Broker) bindInternal() error {
 		}
 		return l.Close()
 	})
-	bound := l.Addr().String()
-	_, boundPort, err := splitAddress(bound)
-	if err != nil {
-		return err
-	}
+	bound := l.Addr().(*net.TCPAddr)
 	if isAnyHost(host) {
 		host = b.listeners[0].registered().Host
 	}
-	b.internalAddress = cmp.Or(b.cfg.tuning.Cluster.Advertise, net.JoinHostPort(host, fmt.Sprint(boundPort)))
+	b.internalAddress = cmp.Or(b.cfg.tuning.Cluster.Advertise, net.JoinHostPort(host, fmt.Sprint(bound.Port)))
 	return b.book.Keep(func(p *node.AddressPage) {
-		p.Internal = bound
+		p.Internal = bound.String()
 		p.History = p.History.Begin(time.Now().UnixMilli())
 	})
 }

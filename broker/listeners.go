@@ -146,10 +146,8 @@ func (b *Broker) openListeners(context.Context) (err error) {
 				return fmt.Errorf("listen on %s: %w", l.address, err)
 			}
 		}
-		b.started("listener", func(context.Context) error {
-			_ = l.socket.Close() // ignore the error: the server has usually closed the socket already
-			return nil
-		})
+		// Ignore the error: the server has usually closed the socket already.
+		b.started("listener", neverFails(func() { _ = l.socket.Close() }))
 		l.advertise = cmp.Or(l.advertise, l.socket.Addr().String())
 		if l.registered().Host == "" {
 			return invalid("advertised.listeners", b.cfg.Advertise, fmt.Sprintf("clients cannot connect to the listener's address %s: set it to HOST:PORT", l.advertise))

@@ -50,18 +50,14 @@ func (b *Broker) startNode(context.Context) error {
 	if err != nil {
 		return err
 	}
-	wait := func() error {
-		b.tasks.wait()
-		return nil
-	}
 	// Parts stop in reverse order, so this waits for goroutines after the replicas have closed. Closing them completes
 	// the coordinators' last appends, which starts new goroutines.
-	b.started("goroutines", func(context.Context) error { return wait() })
+	b.started("goroutines", neverFails(b.tasks.wait))
 	b.started("replicas", func(context.Context) error { return b.node.Replicas.Close() })
-	b.started("coordinators", func(context.Context) error {
+	b.started("coordinators", neverFails(func() {
 		b.node.Coordinators.Close()
-		return wait()
-	})
+		b.tasks.wait()
+	}))
 	cfg := quorum.Config{Dir: b.cfg.quorumDir(), FS: b.disk, StateMachine: b.node.Log}
 	if b.peers != nil {
 		cfg.Transport = b.peers
@@ -74,15 +70,11 @@ func (b *Broker) startNode(context.Context) error {
 		return err
 	}
 	b.started("quorum", func(context.Context) error { return b.node.Close() })
-	b.started("waiting goroutines", func(context.Context) error {
+	b.started("waiting goroutines", neverFails(func() {
 		b.stop()
 		b.node.Backup.Close()
-		return nil
-	})
-	b.started("leadership of the metadata log", func(ctx context.Context) error {
-		b.resign(ctx)
-		return nil
-	})
+	}))
+	b.started("leadership of the metadata log", b.resign)
 	return b.listenToNodes()
 }
 
@@ -162,10 +154,11 @@ func (b *Broker) leave(ctx context.Context) {
 	wake.Await(ctx, left)
 }
 
-func (b *Broker) resign(ctx context.Context) {
+func (b *Broker) resign(ctx context.Context) error {
 	if ctx.Err() == nil {
 		b.node.Resign()
 	}
+	return nil
 }
 
 // network implements [node.Network].

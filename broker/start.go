@@ -30,12 +30,10 @@ func (b *Broker) start(ctx context.Context) error {
 		b.logger.Warn().Str("flush", string(b.cfg.Flush)).
 			Msg("records are acknowledged before they are on disk, so a machine crash can lose them")
 	}
-	if err := b.openAudit(); err != nil {
-		return err
-	}
 	for _, step := range []func(context.Context) error{
-		b.openListeners, b.openBackups, b.openDirectory, b.startAdmin, b.startMembership, b.startPeers, b.startNode, b.exposeNode, b.serveNodes,
-		b.regainVote, b.restoreReplicas, b.register, b.awaitOtherBrokers, b.createInitialUsers, b.startBackup, b.serve,
+		b.openAudit, b.openListeners, b.openBackups, b.openDirectory, b.startAdmin, b.startMembership, b.startPeers, b.startNode,
+		b.exposeNode, b.serveNodes, b.regainVote, b.restoreReplicas, b.register, b.awaitOtherBrokers, b.createInitialUsers,
+		b.startBackup, b.serve,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -107,8 +105,7 @@ func (b *Broker) serve(ctx context.Context) error {
 	})
 	b.started("leadership", func(ctx context.Context) error {
 		b.leave(ctx)
-		b.resign(ctx) // resign while this node can still learn who succeeds it
-		return nil
+		return b.resign(ctx) // resign while this node can still learn who succeeds it
 	})
 	b.ready.Store(true)
 	b.logger.Info().Int32("node", b.cfg.NodeID).Str("address", b.Addr()).Str("cluster", b.ClusterID()).
