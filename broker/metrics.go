@@ -85,16 +85,10 @@ func (m *metrics) gauges(b *Broker) {
 		func() float64 { return truth(b.directory.Damaged() != nil) })
 	gauge("disk_hung", "1 while a disk operation has been running for longer than disk.timeout.ms.", func() float64 { return truth(b.node.Disk.Hung() != nil) })
 	gauge("flush_sync", "1 if records are synced to disk before they are acknowledged, which is the default.", func() float64 { return truth(b.cfg.Flush == FlushSync) })
-	gauge("disk_free_bytes", "Free space for the data directory in bytes.", func() float64 {
-		if b.node.Disk.Hung() != nil {
-			return -1
-		}
+	gauge("disk_free_bytes", "Free space for the data directory in bytes.", b.fromDisk(func() (float64, error) {
 		free, _, err := b.directory.Space()
-		if err != nil {
-			return -1
-		}
-		return float64(free)
-	})
+		return float64(free), err
+	}))
 	m.background(gauge, b)
 }
 
@@ -119,22 +113,28 @@ func (m *metrics) background(gauge func(name, help string, value func() float64)
 	counter("doubtful_logs_total", "Number of logs found at startup to be damaged or too short, "+
 		"or to end in an unreadable write.", func() int64 { return b.node.Replicas.Doubts() })
 	counter("unclean_elections_total", "Number of leaders that this controller has elected although they may lack committed records.", func() int64 { return b.node.Controller.UncleanElections() })
-	gauge("truncated_logs", "Directories with committed records that a replica had to remove because its leader lacked them. They count until they are restored or deleted.", func() float64 {
-		if b.node.Disk.Hung() != nil {
-			return -1
-		}
+	gauge("truncated_logs", "Directories with committed records that a replica had to remove because its leader lacked them. They count until they are restored or deleted.", b.fromDisk(func() (float64, error) {
 		list, err := b.directory.Truncated()
-		if err != nil {
-			return -1
-		}
-		return float64(len(list))
-	})
+		return float64(len(list)), err
+	}))
 
 	verification := func() replica.Verification { return b.node.Replicas.Verification() }
 	counter("verification_passes_total", "Number of completed verifications of all logs on this node.", func() int64 { return verification().Passes })
 	counter("verification_read_bytes_total", "Bytes read by verification.", func() int64 { return verification().Bytes })
 	counter("verification_damage_total", "Number of damaged ranges found. "+
 		"Unrepaired damage is counted again by each verification.", func() int64 { return verification().Damage })
+}
+
+// fromDisk returns a gauge's function for a value that is read from the disk. The value is -1 if the disk hangs or fails.
+func (b *Broker) fromDisk(read func() (float64, error)) func() float64 {
+	return func() float64 {
+		if b.node.Disk.Hung() == nil {
+			if value, err := read(); err == nil {
+				return value
+			}
+		}
+		return -1
+	}
 }
 
 func truth(v bool) float64 {
