@@ -75,7 +75,7 @@ func (h *Handler) describeResource(image *metadata.Image, r *kmsg.DescribeConfig
 		return h.describeLogger(r.ResourceName)
 	case kmsg.ConfigResourceTypeBroker:
 		if r.ResourceName == "" {
-			return clusterConfigs(image.BrokerConfig(-1)), nil
+			return brokerConfigs(nil, nil, image.BrokerConfig(-1)), nil // only what was set at run time for all brokers
 		}
 		id, err := strconv.ParseInt(r.ResourceName, 10, 32)
 		if err != nil {
@@ -138,15 +138,6 @@ func brokerConfigs(settings []BrokerSetting, broker, cluster map[string]string) 
 				configs = append(configs, dynamicConfig(name, broker, cluster))
 			}
 		}
-	}
-	return configs
-}
-
-// clusterConfigs returns the configurations that were set at run time for all brokers.
-func clusterConfigs(cluster map[string]string) []metadata.DescribedConfig {
-	var configs []metadata.DescribedConfig
-	for _, name := range metadata.ConfigNames(cluster) {
-		configs = append(configs, dynamicConfig(name, nil, cluster))
 	}
 	return configs
 }

@@ -55,7 +55,7 @@ func describeTopicPartitions(h *Handler, request *wire.Request, body *kmsg.Descr
 		}
 		topic, ok := image.Topic(name)
 		if !ok {
-			response.Topics = append(response.Topics, missingTopic(name, missingTopicCode(name)))
+			response.Topics = append(response.Topics, namedTopic(name, missingTopicCode(name)))
 			continue
 		}
 		from = min(from, len(topic.Partitions))
@@ -89,7 +89,7 @@ func describedNames(image *metadata.Image, body *kmsg.DescribeTopicPartitionsReq
 	return slices.Compact(names)
 }
 
-func missingTopic(name string, code int16) kmsg.DescribeTopicPartitionsResponseTopic {
+func namedTopic(name string, code int16) kmsg.DescribeTopicPartitionsResponseTopic {
 	t := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	t.Topic = &name
 	t.ErrorCode = code
@@ -99,10 +99,8 @@ func missingTopic(name string, code int16) kmsg.DescribeTopicPartitionsResponseT
 
 // describePartitions describes a topic's partitions in the range [from, to).
 func describePartitions(image *metadata.Image, listener string, topic *metadata.Topic, from, to int) kmsg.DescribeTopicPartitionsResponseTopic {
-	t := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	t.Topic = &topic.Name
+	t := namedTopic(topic.Name, 0)
 	t.TopicID = topic.ID
-	t.IsInternal = metadata.IsInternal(topic.Name)
 	for i := from; i < to; i++ {
 		source := &topic.Partitions[i]
 		p := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()

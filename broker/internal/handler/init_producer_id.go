@@ -51,8 +51,7 @@ type ProducerIDs struct {
 	mu      sync.Mutex
 	first   int64 // next id of the block
 	left    int32
-	waiting []func(int64, *kerr.Error)
-	asked   bool
+	waiting []func(int64, *kerr.Error) // not empty while a block is being requested
 }
 
 // Next calls done with a new producer id. done must not block.
@@ -70,8 +69,7 @@ func (p *ProducerIDs) Next(done func(int64, *kerr.Error)) {
 		return
 	}
 	p.waiting = append(p.waiting, done)
-	ask := !p.asked
-	p.asked = true
+	ask := len(p.waiting) == 1
 	p.mu.Unlock()
 	if ask {
 		p.ask()
@@ -109,8 +107,7 @@ func (p *ProducerIDs) ask() {
 			}
 		}
 		p.waiting = slices.Clone(p.waiting[len(served):])
-		p.asked = len(p.waiting) > 0
-		again := p.asked
+		again := len(p.waiting) > 0
 		p.mu.Unlock()
 		for i, done := range served {
 			if err != nil {

@@ -36,21 +36,20 @@ func listOffsets(h *Handler, _ *wire.Request, body *kmsg.ListOffsetsRequest, res
 
 func (h *Handler) listed(body *kmsg.ListOffsetsRequest, image *metadata.Image) *kmsg.ListOffsetsResponse {
 	response := body.ResponseKind().(*kmsg.ListOffsetsResponse)
-	seen := map[fetchKey]bool{}
+	asked := seen[fetchKey]{}
 	for i := range body.Topics {
 		t := &body.Topics[i]
 		topic := kmsg.ListOffsetsResponseTopic{Topic: t.Topic}
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			key := fetchKey{name: t.Topic, partition: p.Partition}
+			repeated := asked.again(fetchKey{name: t.Topic, partition: p.Partition})
 			listed := partition.Listed{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 			partition, err := h.partition(image, t.Topic, p.Partition)
 			if since, special := listSince[p.Timestamp]; p.Timestamp < 0 && (!special || body.Version < since) {
 				err = kerr.UnsupportedVersion
-			} else if seen[key] {
+			} else if repeated {
 				err = kerr.InvalidRequest // Kafka refuses duplicates, too
 			}
-			seen[key] = true
 			if err == nil {
 				listed, err = partition.ListOffset(p.Timestamp, body.IsolationLevel == 1, p.CurrentLeaderEpoch)
 			}

@@ -27,30 +27,20 @@ func topicMetadata(h *Handler, request *wire.Request, body *kmsg.MetadataRequest
 		respond(wire.Response{Chunks: []wire.Chunk{{Bytes: h.allTopics(image, who, body)}}})
 		return
 	}
-	if !metadataNamesAllowed(body) {
+	byID := slices.ContainsFunc(body.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != [16]byte{} })
+	lacksName := slices.ContainsFunc(body.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.Topic == nil })
+	// Topic IDs appear in responses since version 10, but requests may only use them since version 12.
+	if body.Version < 12 && (byID || lacksName) {
 		respond(wire.Response{Body: wire.Refuse(body, kerr.InvalidRequest)})
 		return
 	}
 	response := newMetadataResponse(image, who, body)
-	byID := slices.ContainsFunc(body.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != [16]byte{} })
 	if byID {
 		response.Topics = metadataByID(image, who, body)
 	} else {
 		response.Topics = h.metadataByName(image, who, body)
 	}
 	respond(wire.Response{Body: response})
-}
-
-// metadataNamesAllowed reports whether the request identifies topics in a way that its version supports. Topic IDs
-// appear in responses since version 10, but requests may only use them since version 12.
-func metadataNamesAllowed(body *kmsg.MetadataRequest) bool {
-	for i := range body.Topics {
-		t := &body.Topics[i]
-		if body.Version < 12 && (t.Topic == nil || t.TopicID != [16]byte{}) {
-			return false
-		}
-	}
-	return true
 }
 
 func newMetadataResponse(image *metadata.Image, who authorize.Caller, body *kmsg.MetadataRequest) *kmsg.MetadataResponse {

@@ -324,7 +324,7 @@ func TestProducerIDsComeInBlocks(t *testing.T) {
 	}
 	ask(2)
 	c.asked[2](&kmsg.AllocateProducerIDsResponse{ErrorCode: kerr.NotController.Code})
-	if failed != 2 || p.asked {
+	if failed != 2 || len(p.waiting) > 0 {
 		t.Errorf("%d failed", failed)
 	}
 	for id, n := range got {
