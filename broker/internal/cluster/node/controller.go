@@ -47,7 +47,6 @@ type Proposer interface {
 // requests share an fsync. If an entry fails, all later proposals are dropped.
 type Controller struct {
 	cfg    ControllerConfig
-	core   *controller.Controller
 	quorum Proposer // set before this node leads
 	events workqueue.Queue
 	active atomic.Bool
@@ -73,7 +72,7 @@ type pendingRequest struct {
 
 // NewController returns a controller that is not active.
 func NewController(cfg ControllerConfig) *Controller {
-	c := &Controller{cfg: cfg, core: cfg.Core, waiting: map[uint64]pendingRequest{}}
+	c := &Controller{cfg: cfg, waiting: map[uint64]pendingRequest{}}
 	c.events.Go = cfg.Go
 	c.events.Settle = c.settleEvents
 	return c
@@ -86,14 +85,14 @@ func (c *Controller) Active() bool { return c.active.Load() }
 func (c *Controller) settleEvents() {
 	c.propose()
 	c.setAlarm()
-	if active := c.core.Active(); c.active.Swap(active) != active && active {
+	if active := c.cfg.Core.Active(); c.active.Swap(active) != active && active {
 		c.cfg.Activated()
 	}
 }
 
 // setAlarm schedules a Tick for the state machine's next deadline. An early Tick is harmless.
 func (c *Controller) setAlarm() {
-	deadline := c.core.NextDeadline()
+	deadline := c.cfg.Core.NextDeadline()
 	if deadline.IsZero() || (!c.alarm.IsZero() && !deadline.Before(c.alarm)) {
 		return
 	}
@@ -158,7 +157,7 @@ func (c *Controller) Close() {
 }
 
 func (c *Controller) step(e controller.Event) {
-	fx := c.core.Step(c.cfg.Now(), e)
+	fx := c.cfg.Core.Step(c.cfg.Now(), e)
 	c.proposals = append(c.proposals, fx.Proposals...)
 	for _, n := range fx.Notices {
 		c.notice(n)

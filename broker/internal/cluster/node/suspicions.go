@@ -24,12 +24,7 @@ type Suspicions struct {
 	node    *Node
 	running atomic.Int32
 	mu      sync.Mutex
-	checks  map[int32]*suspicion
-}
-
-// suspicion is a check that is in progress.
-type suspicion struct {
-	heard atomic.Bool // a message from the broker has arrived
+	checks  map[int32]*atomic.Bool // for each check in progress, whether a message from the broker has arrived
 }
 
 const (
@@ -38,7 +33,9 @@ const (
 	refusals = 3
 )
 
-func newSuspicions(n *Node) *Suspicions { return &Suspicions{node: n, checks: map[int32]*suspicion{}} }
+func newSuspicions(n *Node) *Suspicions {
+	return &Suspicions{node: n, checks: map[int32]*atomic.Bool{}}
+}
 
 // Hear must be called for each message received from a node. It is cheap when no check is in progress.
 func (s *Suspicions) Hear(node int32) {
@@ -47,8 +44,8 @@ func (s *Suspicions) Hear(node int32) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c := s.checks[node]; c != nil {
-		c.heard.Store(true)
+	if heard := s.checks[node]; heard != nil {
+		heard.Store(true)
 	}
 }
 
@@ -67,11 +64,11 @@ func (s *Suspicions) Raise(node int32) {
 	if s.checks[node] != nil {
 		return
 	}
-	check := &suspicion{}
-	s.checks[node] = check
+	heard := new(atomic.Bool)
+	s.checks[node] = heard
 	s.running.Add(1)
 	n.cfg.Go(func() {
-		s.check(*b, check)
+		s.check(*b, heard)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.checks, node)
@@ -86,7 +83,7 @@ func (s *Suspicions) RaiseAll() {
 	}
 }
 
-func (s *Suspicions) check(b metadata.Broker, check *suspicion) {
+func (s *Suspicions) check(b metadata.Broker, heard *atomic.Bool) {
 	n := s.node
 	since := n.cfg.Now()
 	for refused := 0; refused < refusals; {
@@ -95,7 +92,7 @@ func (s *Suspicions) check(b metadata.Broker, check *suspicion) {
 		}
 		err := n.cfg.Network.Probe(b.ID)
 		switch {
-		case err == nil || check.heard.Load():
+		case err == nil || heard.Load():
 			return
 		case errors.Is(err, syscall.ECONNREFUSED):
 			refused++
@@ -108,7 +105,7 @@ func (s *Suspicions) check(b metadata.Broker, check *suspicion) {
 			return
 		}
 	}
-	if check.heard.Load() {
+	if heard.Load() {
 		return
 	}
 	n.cfg.Logger.Warn().Int32("broker", b.ID).Stringer("after", n.cfg.Now().Sub(since).Round(time.Millisecond)).Msg("cannot reach a broker. Other brokers will take over its partitions")
