@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -66,11 +65,9 @@ remembers command IDs, which is one day by default.`,
 }
 
 func printMessages(s *command.Session, messages []eventsource.StoredMessage) error {
-	return s.Print(append([]eventsource.StoredMessage{}, messages...), func(w io.Writer) {
-		command.Row(w, "KEY", "ID", "KIND", "TYPE", "SINCE", "DATA", "ERROR")
-		for _, m := range messages {
-			command.Row(w, m.Key, m.ID, m.Kind, m.Type, m.Since.Format(time.RFC3339), string(m.Data), m.Error)
-		}
+	headings := []any{"KEY", "ID", "KIND", "TYPE", "SINCE", "DATA", "ERROR"}
+	return s.PrintTable(append([]eventsource.StoredMessage{}, messages...), headings, func(m eventsource.StoredMessage) []any {
+		return []any{m.Key, m.ID, m.Kind, m.Type, m.Since.Format(time.RFC3339), string(m.Data), m.Error}
 	})
 }
 
