@@ -31,33 +31,32 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 	name, reader := worst.partition().String(), cmp.Or(worst.Reader, "its consumer")
 	measured := observed >= commitSpan && worst.Consumed != nil
 	gain := orZero(d.Consumed) - orZero(d.Written)
-	p := problem{Severity: warning, Link: worst.Next(), LinkText: "Show the next record"}
+	p := problem{Severity: warning, LinkText: "Show the next record"}
 	switch {
 	case d.State != "Stable" && d.State != "Empty":
 		p.Title = "The group is rebalancing"
-		p.Link = ""
 		p.Action = "If this persists, look for a member that keeps restarting, or that takes longer than `max.poll.interval.ms` to process its records."
 	case worst.Member == "" && len(d.Members) > 0:
 		p.Title = "No member reads " + name
+		p.Link = worst.Next()
 		p.Action = "Check that the consumers still subscribe to this topic."
 	case worst.Committed != nil && orZero(worst.Stable) < orZero(worst.End) && uint64(orZero(worst.Stable)-*worst.Committed) <= 1: // allow for one transaction marker
 		p.Title = "An open transaction blocks " + name
-		p.Link = ""
 		p.Action = "Consumers of committed records wait until it ends. Find it with `leat txn list`."
 	case worst.stuck >= commitSpan:
 		p.Title = fmt.Sprintf("Partition %s is stuck at offset %s", name, number(worst.Committed))
+		p.Link = worst.Next()
 		p.Action = fmt.Sprintf("The offset has not moved for at least %s. Check the log of %s, which may be failing on the next record.", duration(worst.stuck), reader)
 	case measured && gain > orZero(d.Written)/10:
 		p.Severity = info
 		p.Title = "The group is catching up"
-		p.Link = ""
 		p.Action = "At this rate, it will take about " + duration(1000*float64(*d.Lag)/gain) + "."
 	case len(d.Offsets) > 1 && *worst.Lag >= *d.Lag/4*3:
 		p.Title = fmt.Sprintf("Partition %s has %d%% of the lag", name, *worst.Lag*100 / *d.Lag)
+		p.Link = worst.Next()
 		p.Action = fmt.Sprintf("More consumers will not help. Look for a hot key, or for a record on which %s fails.", reader)
 	case measured:
 		p.Title = "The consumers are too slow to catch up"
-		p.Link = ""
 		p.Action = "Each partition has its own member, so make the consumers faster or add partitions."
 		if d.isApp { // don't suggest adding partitions, which can stop an app and can't be undone
 			p.Action = "Make the operators faster, or give the app more workers. For more tasks, run its program with `--rescale`, which lists the necessary steps."
@@ -67,7 +66,6 @@ func (d *groupData) explainLag(observed time.Duration) []problem {
 	default:
 		p.Severity = info
 		p.Title = "Measuring the consumers' speed"
-		p.Link = ""
 		p.Action = "This takes " + duration(commitSpan) + " after their first commit."
 	}
 	return []problem{p}

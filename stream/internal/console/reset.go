@@ -14,8 +14,8 @@ import (
 )
 
 type resetData struct {
-	Group string     `json:"group"`
-	Moves []resetRow `json:"moves"`
+	Group string         `json:"group"`
+	Moves []inspect.Move `json:"moves"`
 	// Plan is Moves encoded as JSON. The form posts it back, so that exactly the previewed offsets are committed.
 	Plan string `json:"plan,omitempty"`
 	// Refusal is the reason why the offsets cannot be changed now.
@@ -25,10 +25,8 @@ type resetData struct {
 	Mistake string   `json:"-"`
 }
 
-type resetRow struct{ inspect.Move }
-
-// Effect describes what the move means for the consumers.
-func (m resetRow) Effect() string {
+// Effect describes what a move means for the consumers.
+func (resetData) Effect(m inspect.Move) string {
 	switch {
 	case m.From < 0:
 		return "First commit"
@@ -42,7 +40,7 @@ func (m resetRow) Effect() string {
 
 // resetPage previews an offset reset, based on the "to", "topic" and "partition" parameters.
 func resetPage(ctx context.Context, r *request) (any, error) {
-	d := &resetData{Group: r.name("group"), Moves: []resetRow{}}
+	d := &resetData{Group: r.name("group"), Moves: []inspect.Move{}}
 	g, err := r.client.DescribeGroup(ctx, d.Group)
 	if err != nil {
 		return nil, err
@@ -91,9 +89,7 @@ func (d *resetData) preview(ctx context.Context, r *request, committed map[clien
 	if err != nil {
 		return err
 	}
-	for _, m := range moves {
-		d.Moves = append(d.Moves, resetRow{m})
-	}
+	d.Moves = moves
 	text, err := json.Marshal(moves)
 	d.Plan = string(text)
 	return err
