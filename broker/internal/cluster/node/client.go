@@ -64,17 +64,22 @@ func moved(response kmsg.Response) bool {
 }
 
 // search sends a request to the active controller, retrying until it receives a response or times out.
+// DescribeQuorum waits only about as long as an election takes, and is then answered by this node.
 func (n *Node) search(request kmsg.Request, attempt time.Duration) kmsg.Response {
-	if describe, ok := request.(*kmsg.DescribeQuorumRequest); ok {
-		return n.searchQuorum(describe)
-	}
 	timeout := controllerTimeout
 	refusal := kerr.NotController
 	if aboutQuorum(request) {
 		timeout = quorumTimeout(request)
 		attempt, refusal = timeout, kerr.RequestTimedOut
 	}
+	describe, describes := request.(*kmsg.DescribeQuorumRequest)
+	if describes {
+		attempt = electionPatience
+	}
 	for end := n.cfg.Now().Add(timeout); ; {
+		if describes && n.lostController() {
+			return n.describeLeaderless(describe)
+		}
 		response, err := n.try(request, attempt)
 		if err == nil && !moved(response) {
 			return response

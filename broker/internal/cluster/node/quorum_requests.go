@@ -56,18 +56,8 @@ func refuse(request kmsg.Request, err *kerr.Error, reason string) kmsg.Response 
 	return wire.Refuse(request, wire.Errorf(err, "%s", reason))
 }
 
-// searchQuorum asks the leader to describe the quorum. If there is no leader, it waits about as long as an election
-// takes, and then answers with this node's own view of the members.
-func (n *Node) searchQuorum(request *kmsg.DescribeQuorumRequest) kmsg.Response {
-	for end := n.cfg.Now().Add(controllerTimeout); !n.lostController(); {
-		response, err := n.try(request, electionPatience)
-		if err == nil && !moved(response) {
-			return response
-		}
-		if !n.cfg.Now().Before(end) || !n.cfg.Sleep(controllerPause) {
-			return wire.Refuse(request, kerr.RequestTimedOut)
-		}
-	}
+// describeLeaderless answers with this node's own view of the members, for a quorum that has no leader.
+func (n *Node) describeLeaderless(request *kmsg.DescribeQuorumRequest) kmsg.Response {
 	status, ok := scheduling.Await(&n.cfg.Runtime, n.Quorum.Status)
 	if !ok {
 		return refuse(request, kerr.NotLeaderForPartition, "this node is stopping")
