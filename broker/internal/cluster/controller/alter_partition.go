@@ -86,7 +86,7 @@ func (c *Controller) alterISR(leader int32, topic *metadata.Topic, rules partiti
 		return nil, kerr.InvalidRequest
 	case asked.PartitionEpoch < p.PartitionEpoch:
 		return nil, kerr.InvalidUpdateVersion
-	case !containsAll(p.Replicas, isr) || hasDuplicates(isr):
+	case len(within(p.Replicas, isr)) != len(isr): // a member is repeated, or is not a replica
 		return nil, kerr.InvalidRequest
 	}
 	for _, member := range asked.NewEpochISR {
@@ -134,13 +134,4 @@ func fillAlterPartition(answer *kmsg.AlterPartitionResponseTopicPartition, p *me
 	answer.LeaderEpoch = p.LeaderEpoch
 	answer.PartitionEpoch = p.PartitionEpoch
 	answer.ISR = slices.Clone(p.ISR)
-}
-
-func hasDuplicates(ids []int32) bool {
-	for n, id := range ids {
-		if slices.Contains(ids[:n], id) {
-			return true
-		}
-	}
-	return false
 }

@@ -483,3 +483,7 @@ func broken(image *metadata.Image, p *metadata.Partition) string {
 	}
 	return ""
 }
+
+func hasDuplicates(ids []int32) bool {
+	return len(slices.Compact(slices.Sorted(slices.Values(ids)))) != len(ids)
+}
