@@ -89,9 +89,6 @@ const maxCreating = 1000
 func (c *creating) begin(names []string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.names == nil {
-		c.names = map[string]bool{}
-	}
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		if c.names[name] || len(c.names) >= maxCreating {
 			return true

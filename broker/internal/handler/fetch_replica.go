@@ -181,9 +181,6 @@ func (f *followerSessions) session(ctx context.Context, body *kmsg.FetchRequest)
 	if len(f.sessions) >= maxFollowerSessions {
 		return nil, replaced, kerr.FetchSessionIDNotFound
 	}
-	if f.sessions == nil {
-		f.sessions = map[int32]*followerSession{}
-	}
 	for f.lastID = max(f.lastID+1, 1); f.sessions[f.lastID] != nil; f.lastID = max(f.lastID+1, 1) {
 	}
 	s = &followerSession{h: f.h, id: f.lastID, follower: body.ReplicaState.ID, items: map[followerKey]*followerItem{}}

@@ -113,7 +113,9 @@ type Handler struct {
 func New(d Dependencies) *Handler {
 	h := &Handler{Dependencies: d, workers: workers{limit: 4, start: d.Go, logger: d.Logger},
 		sessions: newFetchSessions(d.Config.FetchSessions, maxFetchSessionPartitions)}
-	h.followers.h = h
+	h.followers = followerSessions{h: h, sessions: map[int32]*followerSession{}}
+	h.creating.names = map[string]bool{}
+	h.verifying.queues = map[producerPlace][]*transactionalAppend{}
 	h.authorizer = authorize.Authorizer{Config: d.Config.Authorization, Image: d.Image, Audit: d.Audit}
 	served := apis
 	if d.Nodes {

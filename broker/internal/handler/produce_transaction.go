@@ -73,9 +73,6 @@ func (op *produceOp) appendTransactional(body *kmsg.ProduceRequest, name string,
 	op.unwritten.Add(1)
 	v := &op.h.verifying
 	v.mu.Lock()
-	if v.queues == nil {
-		v.queues = map[producerPlace][]*transactionalAppend{}
-	}
 	waiting, owned := v.queues[a.place]
 	v.queues[a.place] = append(waiting, a)
 	v.mu.Unlock()
