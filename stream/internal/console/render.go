@@ -4,6 +4,7 @@ import (
 	"embed"
 	"encoding/json"
 	"html/template"
+	"maps"
 	"net/http"
 	"net/url"
 	"strings"
@@ -56,17 +57,11 @@ func (v view) Section() string {
 // omitted.
 func (v view) With(pairs ...string) template.URL {
 	query := url.Values{}
-	for name, values := range v.Query {
-		if values[0] != "" {
-			query[name] = values
-		}
-	}
+	maps.Copy(query, v.Query)
 	for i := 0; i+1 < len(pairs); i += 2 {
 		query.Set(pairs[i], pairs[i+1])
-		if pairs[i+1] == "" {
-			query.Del(pairs[i])
-		}
 	}
+	maps.DeleteFunc(query, func(_ string, values []string) bool { return values[0] == "" })
 	return template.URL("?" + query.Encode())
 }
 
