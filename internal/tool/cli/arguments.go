@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/tool/command"
 )
@@ -17,6 +19,17 @@ func parseID(text string) (int32, error) {
 		return 0, fmt.Errorf("invalid broker %.40q: use the broker's id, a number", text)
 	}
 	return int32(id), nil
+}
+
+// onNode returns a cobra.Command.RunE that connects, and calls do with the broker or node ID in the first argument.
+func onNode(c *command.Connection, do func(ctx context.Context, s *command.Session, id int32) error) func(*cobra.Command, []string) error {
+	return c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
+		id, err := parseID(args[0])
+		if err != nil {
+			return err
+		}
+		return do(ctx, s, id)
+	})
 }
 
 // lookUpTopic returns the state of one topic.

@@ -70,11 +70,7 @@ func clusterUndrain(c *command.Connection) *cobra.Command {
 		Use:   "undrain BROKER",
 		Short: "Allow new replicas on a drained broker again",
 		Args:  cobra.ExactArgs(1),
-		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
-			id, err := parseID(args[0])
-			if err != nil {
-				return err
-			}
+		RunE: onNode(c, func(ctx context.Context, s *command.Session, id int32) error {
 			if err := cordon(ctx, s, id, false); err != nil {
 				return err
 			}
@@ -88,11 +84,7 @@ func clusterUnregister(c *command.Connection) *cobra.Command {
 		Use:   "unregister BROKER",
 		Short: "Remove a drained, stopped broker from the cluster and the quorum",
 		Args:  cobra.ExactArgs(1),
-		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
-			id, err := parseID(args[0])
-			if err != nil {
-				return err
-			}
+		RunE: onNode(c, func(ctx context.Context, s *command.Session, id int32) error {
 			p, err := readPlacement(ctx, s)
 			if err != nil {
 				return err

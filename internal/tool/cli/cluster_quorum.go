@@ -53,11 +53,7 @@ Keep an odd number of voters, and remove a lost voter before you lose another on
 // changeVoter returns a cobra.Command.RunE that changes a node's quorum membership. role is the role that the node
 // must currently have. result completes the success message, "node N is ...".
 func changeVoter(c *command.Connection, role, result string, request func(*command.Session, inspect.QuorumMember) kmsg.Request) func(*cobra.Command, []string) error {
-	return c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
-		id, err := parseID(args[0])
-		if err != nil {
-			return err
-		}
+	return onNode(c, func(ctx context.Context, s *command.Session, id int32) error {
 		d, err := inspect.DescribeQuorum(ctx, s.Client)
 		if err != nil {
 			return err

@@ -44,7 +44,8 @@ func readPlacement(ctx context.Context, s *command.Session) (*placement, error) 
 	p := &placement{brokers: brokers, topics: topics, moving: map[client.Partition]balance.Move{}, rates: map[client.Partition]byteRate{}}
 	for _, t := range response.Topics {
 		for _, r := range t.Partitions {
-			m := balance.Move{Topic: t.Topic, Partition: r.Partition, From: inspect.Except(r.Replicas, r.AddingReplicas), To: inspect.Except(r.Replicas, r.RemovingReplicas)}
+			m := balance.Move{Topic: t.Topic, Partition: r.Partition,
+				From: inspect.Except(r.Replicas, r.AddingReplicas), To: inspect.Except(r.Replicas, r.RemovingReplicas)}
 			p.moving[partitionOf(m)] = m
 			if m.Copies() > 0 {
 				rate, _ := balance.Throttle(&r.UnknownTags) // without the tag, there is no limit

@@ -102,8 +102,6 @@ type quotaJSON struct {
 	Entity metadata.QuotaEntity `json:"entity"`
 	Quota  string               `json:"quota"`
 	Rate   float64              `json:"rate"`
-
-	clients string // Entity as text
 }
 
 func quotaList(c *command.Connection) *cobra.Command {
@@ -134,14 +132,14 @@ func quotaList(c *command.Connection) *cobra.Command {
 					}
 				}
 				for _, v := range entry.Values {
-					views = append(views, quotaJSON{entity, v.Key, v.Value, entity.String()})
+					views = append(views, quotaJSON{entity, v.Key, v.Value})
 				}
 			}
 			slices.SortFunc(views, func(a, b quotaJSON) int {
-				return cmp.Or(cmp.Compare(a.clients, b.clients), cmp.Compare(a.Quota, b.Quota))
+				return cmp.Or(cmp.Compare(a.Entity.String(), b.Entity.String()), cmp.Compare(a.Quota, b.Quota))
 			})
 			return s.PrintTable(views, []any{"CLIENTS", "QUOTA", "PER SECOND"}, func(v quotaJSON) []any {
-				return []any{v.clients, v.Quota, strconv.FormatFloat(v.Rate, 'f', -1, 64)}
+				return []any{v.Entity.String(), v.Quota, strconv.FormatFloat(v.Rate, 'f', -1, 64)}
 			})
 		}),
 	}, &wanted)
