@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/access/limit"
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // ListenerConfig configures a [Listener].
@@ -55,10 +56,9 @@ type Listener struct {
 	tasks  sync.WaitGroup
 	lobby  limit.Lobby
 
-	mu    sync.Mutex
-	ended bool
-	err   error // why accepting ended
-	open  map[net.Conn]bool
+	mu   sync.Mutex
+	err  error // why accepting ended
+	open map[net.Conn]bool
 }
 
 // maxPeers limits the total number of pending handshakes and message connections.
@@ -117,7 +117,7 @@ func (l *Listener) run() {
 func (l *Listener) note(conn net.Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.ended || len(l.open) >= maxPeers {
+	if wake.IsClosed(l.closed) || len(l.open) >= maxPeers {
 		conn.Close()
 		return false
 	}
@@ -201,10 +201,9 @@ func (l *Listener) Accept() (net.Conn, error) {
 func (l *Listener) shut() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.ended {
+	if wake.IsClosed(l.closed) {
 		return
 	}
-	l.ended = true
 	close(l.closed)
 	for conn := range l.open {
 		conn.Close()

@@ -56,29 +56,31 @@ func (o *outbox) put(message []byte) {
 	wake.Up(o.wake)
 }
 
-// take appends the next frames to buffer. There are none if the outbox is empty.
-func (o *outbox) take(buffer []byte) []byte {
+// take appends the next frames to buffer, and returns their number. There are none if the outbox is empty.
+func (o *outbox) take(buffer []byte) (_ []byte, frames int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for n, message := range o.small {
 		if n > 0 && len(buffer)+len(message) > partBytes {
 			o.small = o.small[n:]
-			return buffer
+			return buffer, n
 		}
 		buffer = appendFrame(buffer, wholeMessage, message)
 		o.bytes -= len(message)
 	}
+	frames = len(o.small)
 	o.small = nil
-	if o.large != nil {
-		if len(o.large) > partBytes {
-			buffer = appendFrame(buffer, messagePart, o.large[:partBytes])
-			o.large = o.large[partBytes:]
-		} else {
-			buffer = appendFrame(buffer, lastPart, o.large)
-			o.large = nil
-		}
+	switch {
+	case o.large == nil:
+		return buffer, frames
+	case len(o.large) > partBytes:
+		buffer = appendFrame(buffer, messagePart, o.large[:partBytes])
+		o.large = o.large[partBytes:]
+	default:
+		buffer = appendFrame(buffer, lastPart, o.large)
+		o.large = nil
 	}
-	return buffer
+	return buffer, frames + 1
 }
 
 // clear drops all queued messages, which would be stale by the time the connection is back.
@@ -163,8 +165,9 @@ func (o *outbox) serve(conn net.Conn) error {
 			overdue = sent.Load()
 		case <-o.wake:
 			for {
-				buffer = o.take(buffer[:0])
-				if len(buffer) == 0 {
+				var frames int
+				buffer, frames = o.take(buffer[:0])
+				if frames == 0 {
 					break
 				}
 				if err := conn.SetWriteDeadline(time.Now().Add(ackTimeout)); err != nil {
@@ -173,19 +176,10 @@ func (o *outbox) serve(conn net.Conn) error {
 				if _, err := conn.Write(buffer); err != nil {
 					return err
 				}
-				sent.Add(countFrames(buffer))
+				sent.Add(int64(frames))
 			}
 		}
 	}
-}
-
-// countFrames returns the number of frames in a buffer.
-func countFrames(buffer []byte) (n int64) {
-	for len(buffer) > 0 {
-		buffer = buffer[4+binary.BigEndian.Uint32(buffer):]
-		n++
-	}
-	return n
 }
 
 // receive reads and acknowledges messages until the connection ends.
