@@ -24,8 +24,7 @@ func addPartitionsToTxn(h *Handler, _ *wire.Request, body *kmsg.AddPartitionsToT
 				err = kerr.InvalidProducerEpoch
 			}
 			for _, t := range enlistedTopics(&one, err, each) {
-				topic := kmsg.NewAddPartitionsToTxnResponseTopic()
-				topic.Topic = t.Topic
+				topic := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
 				for _, p := range t.Partitions {
 					topic.Partitions = append(topic.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition(p))
 				}
@@ -103,8 +102,7 @@ func enlistedTopics(r *kmsg.AddPartitionsToTxnRequestTransaction, err *kerr.Erro
 	var list []kmsg.AddPartitionsToTxnResponseTransactionTopic
 	n := 0
 	for _, t := range r.Topics {
-		topic := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
-		topic.Topic = t.Topic
+		topic := kmsg.AddPartitionsToTxnResponseTransactionTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
 			one := kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{Partition: p, ErrorCode: wire.Code(err)}
 			if err == nil && n < len(each) {

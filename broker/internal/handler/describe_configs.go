@@ -28,9 +28,7 @@ func describeConfigs(h *Handler, _ *wire.Request, body *kmsg.DescribeConfigsRequ
 		if described.again(key{asked.ResourceType, asked.ResourceName}) {
 			continue
 		}
-		r := kmsg.NewDescribeConfigsResponseResource()
-		r.ResourceType = asked.ResourceType
-		r.ResourceName = asked.ResourceName
+		r := kmsg.DescribeConfigsResponseResource{ResourceType: asked.ResourceType, ResourceName: asked.ResourceName}
 		configs, err := h.describeResource(image, asked)
 		if err != nil {
 			r.ErrorCode = err.Code

@@ -15,12 +15,10 @@ func describeProducers(h *Handler, _ *wire.Request, body *kmsg.DescribeProducers
 	response *kmsg.DescribeProducersResponse) *kerr.Error {
 	image := h.Image()
 	for _, t := range body.Topics {
-		topic := kmsg.NewDescribeProducersResponseTopic()
-		topic.Topic = t.Topic
+		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
 		known, _ := image.Topic(t.Topic)
 		for _, p := range t.Partitions {
-			one := kmsg.NewDescribeProducersResponseTopicPartition()
-			one.Partition = p
+			one := kmsg.DescribeProducersResponseTopicPartition{Partition: p}
 			var err *kerr.Error
 			if known.Partition(p) == nil {
 				err = kerr.UnknownTopicOrPartition

@@ -16,8 +16,7 @@ func listPartitionReassignments(h *Handler, _ *wire.Request, body *kmsg.ListPart
 	response *kmsg.ListPartitionReassignmentsResponse) *kerr.Error {
 	image := h.Image()
 	add := func(t *metadata.Topic, wanted func(int32) bool) {
-		topic := kmsg.NewListPartitionReassignmentsResponseTopic()
-		topic.Topic = t.Name
+		topic := kmsg.ListPartitionReassignmentsResponseTopic{Topic: t.Name}
 		for n := range t.Partitions {
 			p := &t.Partitions[n]
 			if !p.Moving() || !wanted(p.ID) {

@@ -63,8 +63,7 @@ func withIDs(group *kmsg.OffsetFetchResponseGroup, asked *kmsg.OffsetFetchReques
 		if _, ok := image.TopicByID(t.TopicID); ok {
 			continue
 		}
-		unknown := kmsg.NewOffsetFetchResponseGroupTopic()
-		unknown.TopicID = t.TopicID
+		unknown := kmsg.OffsetFetchResponseGroupTopic{TopicID: t.TopicID}
 		for _, p := range t.Partitions {
 			partition := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 			partition.Partition = p
