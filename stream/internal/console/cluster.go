@@ -85,7 +85,7 @@ func (s *snapshot) moves(ctx context.Context, c *client.Client) (moves []moveRow
 		for _, moving := range t.Partitions {
 			p := client.Partition{Topic: t.Topic, Partition: moving.Partition}
 			m := moveRow{Topic: p.Topic, Partition: p.Partition, Adding: moving.AddingReplicas, Removing: moving.RemovingReplicas}
-			m.Copied = inspect.CopiedBytes(s.dirs, p, m.Adding, s.sizes[p])
+			m.Copied = inspect.CopiedBytes(s.cluster.Dirs, p, m.Adding, s.sizes[p])
 			m.Total = int64(len(m.Adding)) * s.sizes[p]
 			moves = append(moves, m)
 		}

@@ -11,8 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
@@ -34,7 +32,7 @@ type snapshot struct {
 	topics    map[string]*client.Topic
 	absent    []int32 // brokers that should be running, but don't answer
 	sizes     map[client.Partition]int64
-	dirs      []kadm.DescribedLogDir // with the size of each replica
+	cluster   inspect.Cluster // has the size of each replica
 	brokers   []brokerRow
 	groups    []groupRow      // ordered by name
 	apps      []groupRow      // ordered by name; includes rebuilds and apps without a group
@@ -178,7 +176,7 @@ func (s *snapshot) loadBrokers(ctx context.Context, c *client.Client) (err error
 	s.backup = describeBackup(cluster.Backup())
 	s.problems = clusterProblems(&cluster)
 	s.sizes = inspect.PartitionSizes(cluster.Dirs)
-	s.dirs = cluster.Dirs
+	s.cluster = cluster
 	for _, b := range cluster.Brokers {
 		row := brokerRow{Broker: b, DiskUsed: b.UsedPercent()}
 		row.Data, _, _ = b.Sizes()
