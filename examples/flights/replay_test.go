@@ -19,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
@@ -95,19 +96,39 @@ func (d *deployment) run(user string, to topics, arguments ...string) (string, e
 	return out.String(), err
 }
 
-// state returns all topics with their ends, and all groups with their offsets.
+// producers waits until all transactions have written their markers, and returns each transactional ID's producer and epoch.
+func (d *deployment) producers() map[string]string {
+	producers := map[string]string{}
+	await.True(d.t, "all transactions have ended", func() bool {
+		described, err := client.Admin(d.admin).DescribeTransactions(d.t.Context())
+		must(d.t, err)
+		for id, txn := range described {
+			if strings.HasPrefix(txn.State, "Prepare") {
+				return false
+			}
+			producers[id] = fmt.Sprint(txn.ProducerID, txn.ProducerEpoch, txn.State)
+		}
+		return len(producers) > 0
+	})
+	return producers
+}
+
+// state returns all topics with their ends, all groups with their offsets, and all transactional producers. It omits the end of
+// the transaction log, because the coordinator takes its time to log that a transaction is complete.
 func (d *deployment) state() string {
+	producers := d.producers()
 	ctx := d.t.Context()
 	admin := client.Admin(d.admin)
 	topics, err := admin.ListTopicsWithInternal(ctx)
 	must(d.t, err)
-	ends, err := admin.ListEndOffsets(ctx, slices.DeleteFunc(topics.Names(), func(name string) bool { return name == "__cluster_metadata" })...)
+	growsByItself := func(name string) bool { return name == "__cluster_metadata" || name == "__transaction_state" }
+	ends, err := admin.ListEndOffsets(ctx, slices.DeleteFunc(topics.Names(), growsByItself)...)
 	must(d.t, err)
 	groups, err := admin.ListGroups(ctx)
 	must(d.t, err)
 	offsets, err := d.admin.OffsetsOfGroups(ctx, groups.Groups())
 	must(d.t, err)
-	return fmt.Sprint(topics.Names(), ends.Offsets(), offsets)
+	return fmt.Sprint(topics.Names(), ends.Offsets(), offsets, producers)
 }
 
 // misdirected is the planted bug: it reads some destinations wrongly.
