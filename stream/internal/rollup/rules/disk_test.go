@@ -94,7 +94,8 @@ func TestFullDiskStopsSendersAndLosesNothing(t *testing.T) {
 		}
 		goal := accepted + requests
 		await.True(t, "the receiver accepts samples, or asks the sender to wait", func() bool {
-			isFull = strings.Contains(fmt.Sprint(send()), "samples.max_bytes")
+			mustWait := strings.Contains(fmt.Sprint(send()), "try again")
+			isFull = mustWait && strings.Contains(r.log(), "or raise samples.max_bytes")
 			return isFull || accepted >= goal
 		})
 	}
