@@ -211,7 +211,7 @@ func (b *Broker) restoreReplicas(ctx context.Context) error {
 	for _, lost := range loss.Ranges {
 		logger.Warn().Stringer("lost", lost).Msg("records are lost, because the backup is damaged and the loss was accepted")
 	}
-	logger.Info().Stringer("took", time.Now().Sub(began).Round(time.Millisecond)).Msg("restored this broker's partitions")
+	logger.Info().Stringer("took", time.Since(began).Round(time.Millisecond)).Msg("restored this broker's partitions")
 	return nil
 }
 
