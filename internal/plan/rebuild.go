@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,11 +30,14 @@ func RebuildOwner(id string) (app string, ok bool) {
 	return match[1], true
 }
 
-// IsAppOrRebuild reports whether id is the ID of the app itself or of one of its rebuilds.
-func IsAppOrRebuild(app, id string) bool {
-	owner, isRebuild := RebuildOwner(id)
-	return id == app || (isRebuild && owner == app)
+// ServingApp returns the app for which a rebuild runs, or id itself if it isn't a rebuild's.
+func ServingApp(id string) string {
+	owner, _ := RebuildOwner(id)
+	return cmp.Or(owner, id)
 }
+
+// IsAppOrRebuild reports whether id is the ID of the app itself or of one of its rebuilds.
+func IsAppOrRebuild(app, id string) bool { return id == app || ServingApp(id) == app }
 
 // RebuildOfChangelog returns the rebuild's ID in a changelog's name, or false unless the topic is named like the changelog
 // of one of app's rebuilds.

@@ -53,6 +53,7 @@ type SaveReport = report.Save
 //
 // Save returns an error if an app's events, vault or other permanent topic is lost, unless cfg.AcceptLostRecords is set. If that
 // or any other problem concerns only a further app, Save writes the savepoint without that app, and the error says so.
+// With options.Retire, it then saves and retires no app at all.
 //
 // cfg needs AppID and the connection settings. If Save fails or is interrupted, call it again. It never overwrites a
 // complete savepoint. It returns [stream.ErrNoApp] if the cluster holds no data for the app. See
@@ -91,9 +92,12 @@ type RestoreReport = report.Restore
 // Restore loads the savepoint in dir, so that the stopped app will resume from it. cfg needs the connection settings.
 // See docs/guides/savepoints.md.
 //
-// A savepoint is only a file, so it can't decide which apps are overwritten. If your permissions exceed theirs, name the first
-// app in cfg.AppID, the others in options.Apps, and the topics that their users may not create or write in cfg.AllowTopics.
+// A savepoint is only a file, so it can't decide which apps are overwritten. If your permissions exceed theirs, name the apps
+// in cfg.AppID and options.Apps, and the topics that their users may not create or write in cfg.AllowTopics.
 // On a cluster without ACLs, or with the app's own credentials, you normally needn't name anything.
+//
+// A move restores all of a savepoint's apps, and so does undoing one. Otherwise Restore rolls back one app: the one that you name,
+// or else the savepoint's first. It returns an error if you name an app that it wouldn't restore.
 //
 // On the cluster where the savepoint was taken, the app returns to the saved state and reprocesses all later input.
 // Outputs keep their records, so they may receive duplicates. A dry run lists them in [report.Restore.Outputs].
@@ -128,6 +132,6 @@ func savepointConfig(ctx context.Context, cfg stream.Config, dir string, dryRun 
 	return savepoint.Config{
 		App: cfg.AppID, Dir: dir, Client: c, Log: cfg.Logger, DryRun: dryRun, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg),
 		ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
-		Connect: func() (*client.Client, error) { return connect(cfg) }, Named: scope.Named{Topics: cfg.AllowTopics, Program: scope.ProgramOf(ctx)},
+		Connect: func() (*client.Client, error) { return connect(cfg) }, Named: scope.Named{Topics: cfg.AllowTopics},
 	}, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 
 func appSave(c *command.Connection) *cobra.Command {
 	var options admin.SaveOptions
+	var files []string
 	cmd := &cobra.Command{
 		Use:   "save APP DIR",
 		Short: "Save an app to a savepoint directory",
@@ -27,14 +29,20 @@ The app may be running. It pauses briefly while its last changes are copied.
 If you are moving the app to another cluster, stop it, and add --retire to prevent it from starting here again.
 
 If one of the other apps of --with-app or --whole-cluster can't be saved, the savepoint is written without it, and the command fails.
+With --retire, nothing is saved or retired in that case.
 
 If a save is interrupted, run the command again.`,
 		Example: "  leat app save orders before-deploy\n  leat app save orders moving --retire --whole-topics",
 		Args:    cobra.ExactArgs(2),
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
-			ctx, _, err := withExportedPlan(ctx, s, args[0])
+			ctx, exported, err := withExportedPlans(ctx, files)
 			if err != nil {
 				return err
+			}
+			for _, app := range exported {
+				if app != args[0] && !slices.Contains(options.Apps, app) && !options.WholeCluster {
+					return fmt.Errorf("--file has the plan of app %q, which isn't being saved: pass another file, or add --with-app", app)
+				}
 			}
 			report, err := admin.Save(ctx, appConfig(s, args[0]), args[1], options)
 			if err != nil {
@@ -60,25 +68,25 @@ If a save is interrupted, run the command again.`,
 	f.StringSliceVar(&options.Apps, "with-app", nil, "also save this `APP`, such as a downstream app")
 	f.StringSliceVar(&options.Topics, "topic", nil, "also save all records of this `TOPIC`")
 	addAllowTopic(cmd)
-	cmd.Flags().String("file", "", exportedPlanUsage)
+	f.StringArrayVar(&files, "file", nil, exportedPlanUsage)
 	f.Bool("accept-lost-records", false, "save the app even if the cluster has lost records that the app needs")
 	f.BoolVar(&options.DryRun, "dry-run", false, "only show which topics would be saved")
 	return cmd
 }
 
-const exportedPlanUsage = "let the command use the topics of the exported plan in `FILE`"
+const exportedPlanUsage = "let the command use the topics of the exported plan in `FILE`; repeat it for several apps"
 
-// withExportedPlan names the topics of the plan in --file, if there is one, and returns its app. If app isn't "", the plan must be that app's.
-func withExportedPlan(ctx context.Context, s *command.Session, app string) (context.Context, string, error) {
-	file, err := s.Cmd.Flags().GetString("file")
-	if file == "" {
-		return ctx, app, err
+// withExportedPlans names the topics of the plans in some files, and returns their apps.
+func withExportedPlans(ctx context.Context, files []string) (_ context.Context, apps []string, err error) {
+	for _, file := range files {
+		program, err := readPlan(file, "")
+		if err != nil {
+			return nil, nil, err
+		}
+		ctx = scope.WithProgram(ctx, program)
+		apps = append(apps, program.App)
 	}
-	program, err := readPlan(file, app)
-	if err != nil {
-		return ctx, "", err
-	}
-	return scope.WithProgram(ctx, program), program.App, nil
+	return ctx, apps, nil
 }
 
 func printSavedTopics(w io.Writer, topics []admin.SavedTopic) {
@@ -91,6 +99,7 @@ func printSavedTopics(w io.Writer, topics []admin.SavedTopic) {
 
 func appRestore(c *command.Connection) *cobra.Command {
 	var options admin.RestoreOptions
+	var files []string
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "restore DIR",
@@ -100,6 +109,7 @@ func appRestore(c *command.Connection) *cobra.Command {
 On the cluster where the savepoint was taken, the app rolls back to the saved state and reprocesses all input
 since then. The command lists the outputs that will receive duplicate results, and asks for confirmation first.
 A table's keyed output loses its outdated rows once the app has caught up. Entities and vaults are not rolled back.
+If the savepoint has several apps, choose one with --app.
 
 On any other cluster, the command creates the app's topics and writes the saved records to them. If an input
 has already been mirrored to that cluster, the command locates the app's position in the copy. It refuses to
@@ -113,13 +123,11 @@ If a restore is interrupted, run the command again. The app won't start until th
 		Args:    cobra.ExactArgs(1),
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) (err error) {
 			cfg := appConfig(s, "")
-			if len(options.Apps) > 0 {
-				cfg.AppID = options.Apps[0]
-			}
-			ctx, cfg.AppID, err = withExportedPlan(ctx, s, cfg.AppID)
+			ctx, exported, err := withExportedPlans(ctx, files)
 			if err != nil {
 				return err
 			}
+			options.Apps = append(options.Apps, exported...)
 			asked := 0
 			if !options.DryRun && !yes {
 				planned, err := admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{Apps: options.Apps, DryRun: true})
@@ -138,9 +146,9 @@ If a restore is interrupted, run the command again. The app won't start until th
 			return s.Print(report, func(w io.Writer) { printRestore(w, report, options.DryRun, asked) })
 		}),
 	}
-	cmd.Flags().StringSliceVar(&options.Apps, "app", nil, "`ID` of the app; for a savepoint with several apps, list them all, beginning with the first")
+	cmd.Flags().StringSliceVar(&options.Apps, "app", nil, "`ID` of the app to roll back; for a move, list all of the savepoint's apps")
 	addAllowTopic(cmd)
-	cmd.Flags().String("file", "", exportedPlanUsage)
+	cmd.Flags().StringArrayVar(&files, "file", nil, exportedPlanUsage)
 	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "only check the savepoint, and show what would change")
 	cmd.Flags().BoolVar(&yes, "yes", false, "don't ask for confirmation, even if results will be written twice")
 	cmd.Flags().StringSlice("accept-duplicates-in", nil, acceptDuplicatesUsage)

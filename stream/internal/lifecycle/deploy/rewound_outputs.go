@@ -187,6 +187,14 @@ func (m *Manifest) WrittenRows() []ManifestStore {
 	})
 }
 
+// WrittenRowTopics returns the topics of the [Manifest.WrittenRows].
+func (m *Manifest) WrittenRowTopics() (topics []string) {
+	for _, s := range m.WrittenRows() {
+		topics = append(topics, s.Changelog)
+	}
+	return topics
+}
+
 // RewoundPartitions returns the partition counts that tables had before a reset or a restore, by store. A table can only be
 // compared with its copy if it gets the same count again.
 func (m *Manifest) RewoundPartitions() map[string]int32 {

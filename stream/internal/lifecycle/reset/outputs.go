@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
@@ -30,12 +32,11 @@ func (r *reset) planCorrections(ctx context.Context, topics map[string]*client.T
 	}
 	r.manifest.Rewind(r.corrected, committed.ByTopic(), ids)
 	r.lastingFormats = r.manifest.LastingFormats()
-	for _, s := range r.manifest.WrittenRows() {
-		r.report.Deleted = slices.DeleteFunc(r.report.Deleted, func(name string) bool { return name == s.Changelog })
-	}
+	copies := r.manifest.WrittenRowTopics()
+	r.report.Deleted = slices.DeleteFunc(r.report.Deleted, func(name string) bool { return slices.Contains(copies, name) })
 	r.report.Corrected = offline.LosingRows(r.corrected)
 	r.report.Uncorrected = r.manifest.UncorrectableOutputs(r.report.Outputs, r.report.Corrected)
-	return nil
+	return client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationWrite, copies...)...)
 }
 
 // findLastCopies adds the keyed outputs whose input is gone to [report.Reset.Inexact]. gaps are the stores and outputs that

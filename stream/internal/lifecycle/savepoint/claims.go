@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -214,7 +215,8 @@ func (c *claims) accept(ctx context.Context) error {
 		if running, err := c.isRunning(ctx, c.app.ID); err != nil || running {
 			return err
 		}
-		if err := offline.AbortFeed(ctx, c.Client, c.app.ID, feed); err != nil {
+		// A user who may only read has to wait until an open transaction times out. See isOutdatedBy.
+		if err := offline.AbortFeed(ctx, c.Client, c.app.ID, feed); err != nil && !errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
 			return err
 		}
 	}

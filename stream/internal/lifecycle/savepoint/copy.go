@@ -338,7 +338,7 @@ func (r *restore) rewindLetters(ctx context.Context, a *app, t *topic) error {
 			}
 		}
 		if i := int(p.Partition); i < len(t.Parts) {
-			if isUnchanged := from == waitedFrom[i] && end == t.Parts[i].End; isUnchanged {
+			if isUnchanged := !r.report.Moved && from == waitedFrom[i] && end == t.Parts[i].End; isUnchanged {
 				return from, nil
 			}
 			if err := eachSaved(r.Dir, t.Parts[i], waitedFrom[i], appendIf(false)); err != nil {
@@ -350,5 +350,6 @@ func (r *restore) rewindLetters(ctx context.Context, a *app, t *topic) error {
 	if err != nil {
 		return err
 	}
+	delete(a.Notes, key) // or a move would replace the new progress with the saved one
 	return r.out.WriteNote(ctx, a.ID, key, note)
 }

@@ -50,6 +50,13 @@ type app struct {
 	Notes map[string]string `json:"notes,omitempty"`
 }
 
+func idsOf(apps []*app) (ids []string) {
+	for _, a := range apps {
+		ids = append(ids, a.ID)
+	}
+	return ids
+}
+
 // offset is a committed offset.
 type offset struct {
 	Topic     string `json:"topic"`

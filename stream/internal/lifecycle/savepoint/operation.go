@@ -38,9 +38,10 @@ func Restore(ctx context.Context, cfg Config, otherApps []string) (report.Restor
 		Config: cfg, present: map[string]*present{}, places: map[client.Partition]*places{}, ids: map[string][16]byte{},
 		scopes: scopes{},
 	}
-	err := r.open(ctx)
+	named := slices.DeleteFunc(append([]string{cfg.App}, otherApps...), func(id string) bool { return id == "" })
+	err := r.open(ctx, named)
 	if err == nil {
-		err = r.loadScopes(ctx, append([]string{cfg.App}, otherApps...))
+		err = r.loadScopes(ctx, named)
 	}
 	if err != nil {
 		return r.report, fmt.Errorf("nothing was changed: %w", err)

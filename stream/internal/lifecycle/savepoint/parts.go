@@ -146,7 +146,7 @@ func (s *save) complete(ctx context.Context) error {
 		return err
 	}
 	for _, t := range s.index.Topics {
-		if now := found[t.Name]; !s.isVolatile(t) && (now == nil || now.ID != t.id()) {
+		if !s.isVolatile(t) && !isSameTopic(s.found[t.Name], found[t.Name]) {
 			return fmt.Errorf("topic %s was deleted during the save: save again", t.Name)
 		}
 	}

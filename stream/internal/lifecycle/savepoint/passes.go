@@ -190,9 +190,8 @@ func (s *save) findAdvanced(ctx context.Context) (advanced []string, err error) 
 
 // hasSameContents reports whether two indexes list the same apps, topics and partitions.
 func (x *index) hasSameContents(y *index) bool {
-	sameApp := func(a, b *app) bool { return a.ID == b.ID }
 	sameTopic := func(a, b *topic) bool { return a.Name == b.Name && a.id() == b.id() && len(a.Parts) == len(b.Parts) }
-	return slices.EqualFunc(x.Apps, y.Apps, sameApp) && slices.EqualFunc(x.Topics, y.Topics, sameTopic)
+	return slices.Equal(idsOf(x.Apps), idsOf(y.Apps)) && slices.EqualFunc(x.Topics, y.Topics, sameTopic)
 }
 
 // isUnchanged reports whether an app is still as an earlier survey has found it. Each of a task's commits changes its

@@ -20,14 +20,11 @@ import (
 // This file decides what a restore will do with each topic, and collects any reasons to refuse it. It doesn't write
 // to the cluster.
 
-// open verifies the savepoint, and decides which of its apps to restore.
-func (r *restore) open(ctx context.Context) (err error) {
+// open verifies the savepoint, and decides which of its apps to restore. named lists the apps that the operator has named.
+func (r *restore) open(ctx context.Context, named []string) (err error) {
 	r.index, err = readIndex(r.Dir)
 	if err != nil {
 		return err
-	}
-	if first := r.Apps[0].ID; r.App != "" && r.App != first {
-		return fmt.Errorf("the savepoint belongs to app %q: restore it with that AppID, because the ID is part of its topic names", first)
 	}
 	if err := r.verify(ctx, r.Dir); err != nil {
 		return err
@@ -44,10 +41,18 @@ func (r *restore) open(ctx context.Context) (err error) {
 	r.report.Moved = !r.isSameCluster()
 	r.apps = r.Apps
 	if !r.report.Moved && !r.Retired {
-		r.apps = r.Apps[:1]
+		chosen := max(0, slices.IndexFunc(r.Apps, func(a *app) bool { return slices.Contains(named, a.ID) }))
+		r.apps = r.Apps[chosen : chosen+1]
 	}
-	for _, a := range r.apps {
-		r.report.Apps = append(r.report.Apps, a.ID)
+	r.report.Apps = idsOf(r.apps)
+	for _, id := range named {
+		switch saved := idsOf(r.Apps); {
+		case !slices.Contains(saved, id):
+			return fmt.Errorf("the savepoint belongs to app %s, and has no app %q: restore it with the saved ID, which is part of its topic names",
+				strings.Join(saved, " and app "), id)
+		case !slices.Contains(r.report.Apps, id):
+			return fmt.Errorf("a restore on the same cluster can't roll back both %s and %s: restore them one after the other", r.apps[0].ID, id)
+		}
 	}
 	return nil
 }
@@ -77,6 +82,9 @@ func (r *restore) prepare(ctx context.Context) error {
 	var refusals []error
 	for _, t := range r.Topics {
 		refusals = append(refusals, r.prepareTopic(ctx, t))
+		if slices.Contains(r.replaced, t) || slices.Contains(r.filled, t) || slices.Contains(r.rewound, t) {
+			r.report.Written = append(r.report.Written, t.report())
+		}
 	}
 	for _, a := range r.apps {
 		ctx := r.scopes.enter(ctx, a.ID)
@@ -196,10 +204,8 @@ func (r *restore) findDeleted(a *app) {
 		sources = append(sources, p.Topic)
 	}
 	own := slices.Concat(a.plan().InternalTopics(), now.Unfinished.Obsolete, deploy.DisposableTopics(a.ID, now.manifest, sources))
-	own = slices.DeleteFunc(own, func(name string) bool { return r.found[name] == nil || r.kept[name] })
-	for _, s := range now.manifest.WrittenRows() {
-		own = slices.DeleteFunc(own, func(name string) bool { return name == s.Changelog })
-	}
+	copies := now.manifest.WrittenRowTopics()
+	own = slices.DeleteFunc(own, func(name string) bool { return r.found[name] == nil || r.kept[name] || slices.Contains(copies, name) })
 	for _, t := range r.replaced {
 		if t.App == a.ID { // even if it doesn't exist yet, because a reset may have to clean up after this restore
 			own = append(own, t.Name)
@@ -207,11 +213,7 @@ func (r *restore) findDeleted(a *app) {
 	}
 	slices.Sort(own)
 	now.obsolete = slices.Compact(own)
-	for _, name := range now.obsolete {
-		if r.found[name] != nil {
-			r.report.Deleted = append(r.report.Deleted, name)
-		}
-	}
+	r.report.Deleted = slices.DeleteFunc(append(r.report.Deleted, now.obsolete...), func(name string) bool { return r.found[name] == nil })
 	slices.Sort(r.report.Deleted)
 }
 
@@ -244,7 +246,6 @@ func (r *restore) prepareTopic(ctx context.Context, t *topic) error {
 	case t.Kind.isOwn():
 		if isOurs && !r.kept[t.Name] {
 			r.replaced = append(r.replaced, t)
-			r.report.Written = append(r.report.Written, t.report())
 		}
 		return nil
 	case r.report.Moved:
@@ -256,7 +257,6 @@ func (r *restore) prepareTopic(ctx context.Context, t *topic) error {
 		return nil
 	case isSame && hasOurLetters && !isRead:
 		r.rewound = append(r.rewound, t)
-		r.report.Written = append(r.report.Written, t.report())
 		return nil
 	case !isRead:
 		return nil
@@ -367,7 +367,11 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 		return nil
 	}
 	for i := range t.Parts {
-		if err := r.findInMirror(ctx, t, i); err != nil {
+		if err := r.findInMirror(ctx, t, i); err != nil && t.Kind == letters { // another app may share the topic, and have moved first
+			r.warn("topic %s has other dead letters here, so only the waiting ones are added to it: make sure that no mirror copies them too", t.Name)
+			r.rewound = append(r.rewound, t)
+			return nil
+		} else if err != nil {
 			return fmt.Errorf("the position of the app in %s cannot be verified: %w. If a mirror is still copying the topic, wait for it. Otherwise %s",
 				t.partition(i), err, remedy)
 		}
@@ -380,7 +384,6 @@ func (r *restore) prepareCopy(ctx context.Context, t *topic, now *client.Topic) 
 // planFill adds a topic to those that the restore writes although no app owns them.
 func (r *restore) planFill(t *topic) {
 	r.filled = append(r.filled, t)
-	r.report.Written = append(r.report.Written, t.report())
 	if !slices.Contains(r.work.Filled, t.Name) {
 		r.work.Filled = append(r.work.Filled, t.Name)
 	}

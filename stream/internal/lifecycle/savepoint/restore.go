@@ -40,7 +40,7 @@ type restore struct {
 	work     plantopic.Work
 	progress progress
 	// replaced lists the internal topics to recreate, and filled lists the other topics to write. rewound lists the
-	// dead-letter topics to rewind on the same cluster.
+	// existing dead-letter topics to rewind.
 	replaced, filled, rewound []*topic
 	// incomplete lists the inputs that lack records which the apps have to read again. expired lists those in which retention is
 	// the cause.

@@ -33,7 +33,7 @@ type Config struct {
 	Client   *client.Client
 	Log      zerolog.Logger
 	DryRun   bool
-	// Named is what the operator has named. Its program only counts for its own app.
+	// Named is what the operator has named. Each app's program comes from [scope.ProgramOf].
 	Named scope.Named
 	// These come from stream.Config.
 	AcceptLostRecords  bool
@@ -71,6 +71,8 @@ type save struct {
 	scopes scopes
 	// leftOut has the reason for each further app that an earlier attempt has failed to save.
 	leftOut map[string]error
+	// initial has the cluster's topics as the first attempt has found them. A topic is nil if its deletion has failed an attempt.
+	initial map[string]*client.Topic
 	// files counts the file names that have been used.
 	files atomic.Int64
 }
@@ -105,35 +107,59 @@ type appError struct {
 func (e appError) Unwrap() error { return e.error }
 
 // Save writes a savepoint. If a further app can't be saved, Save starts over without it, so that one tenant can't cost the others
-// their savepoint. It then returns an error, although the savepoint is usable.
+// their savepoint. It then returns an error, although the savepoint is usable. A move is all or nothing, so it fails instead.
 func Save(ctx context.Context, cfg Config, contents Scope) (report.Save, error) {
 	cfg.Named.Topics = slices.Concat(cfg.Named.Topics, contents.Topics)
 	if contents.WholeTopics {
 		cfg.Named.Purpose = scope.ReadOutputs
 	}
 	leftOut := map[string]error{}
+	initial, err := cfg.Client.Topics(ctx)
+	if err != nil {
+		return report.Save{}, err
+	}
 	for {
 		s := &save{Config: cfg, Scope: contents, vaults: map[topicKey]*vaultScan{}, copies: map[partKey]*partCopy{}, scopes: scopes{}, leftOut: leftOut}
+		s.initial = initial
 		err := s.run(ctx)
-		if failed, ok := errors.AsType[appError](err); ok && failed.app != cfg.App && ctx.Err() == nil {
-			leftOut[failed.app] = failed
-		} else if err != nil {
-			return report.Save{}, err
-		} else {
+		failed, isOneApp := errors.AsType[appError](err)
+		switch {
+		case err == nil:
 			return s.result()
+		case s.forgetDeleted(ctx): // start over without those topics
+		case !isOneApp || failed.app == cfg.App || ctx.Err() != nil:
+			return report.Save{}, err
+		case contents.Retire:
+			return report.Save{}, fmt.Errorf("no app was retired, because app %s can't be saved: %w", failed.app, err)
+		default:
+			leftOut[failed.app] = failed
 		}
 	}
 }
 
+// forgetDeleted reports whether a failed attempt is worth repeating, because one of its topics has been deleted that no app has claimed,
+// or that a prune may remove. Each topic counts only once, so a tenant can't keep a save going by recreating one.
+func (s *save) forgetDeleted(ctx context.Context) (isAnyDeleted bool) {
+	found, err := s.Client.Topics(ctx)
+	for _, t := range s.index.Topics {
+		isDispensable := t.App == "" || t.Kind.isOwn()
+		isDeleted := err == nil && !isSameTopic(s.initial[t.Name], found[t.Name]) // if in doubt, the attempt's own error stands
+		if isDispensable && isDeleted && s.initial[t.Name] != nil {
+			s.initial[t.Name] = nil
+			isAnyDeleted = true
+		}
+	}
+	return isAnyDeleted
+}
+
+func isSameTopic(a, b *client.Topic) bool { return a != nil && b != nil && a.ID == b.ID }
+
 // result describes a savepoint that has been written.
 func (s *save) result() (saved report.Save, err error) {
-	for _, a := range s.index.Apps {
-		saved.Apps = append(saved.Apps, a.ID)
-	}
+	saved = report.Save{Apps: idsOf(s.index.Apps), Warnings: s.warnings}
 	for _, t := range s.index.Topics {
 		saved.Topics = append(saved.Topics, t.report())
 	}
-	saved.Warnings = s.warnings
 	for _, id := range slices.Sorted(maps.Keys(s.leftOut)) {
 		err = errors.Join(err, fmt.Errorf("app %s is left out of the savepoint, which is complete for %s: %w", id, strings.Join(saved.Apps, ", "), s.leftOut[id]))
 	}

@@ -51,11 +51,8 @@ func (s *save) survey(ctx context.Context) (err error) {
 		}
 		s.add(name, other, "", true)
 	}
-	for name, t := range s.found {
-		isPlan := func(id string) bool { return name == plan.ManifestTopicName(id) || name == plan.ProgressTopic(id) }
-		if s.WholeCluster && !t.Internal && !slices.ContainsFunc(ids, isPlan) {
-			s.add(name, other, "", true)
-		}
+	if s.WholeCluster {
+		s.addAllTopics(ids)
 	}
 	if err := s.identifyVaults(ctx); err != nil {
 		return err
@@ -65,6 +62,23 @@ func (s *save) survey(ctx context.Context) (err error) {
 		return err
 	}
 	return s.noteRanges(ctx)
+}
+
+// addAllTopics adds the cluster's topics in full, except for the apps' plan topics. A topic that no app has claimed must exist
+// throughout the save. Otherwise anybody could keep the passes from agreeing, by creating and deleting topics.
+func (s *save) addAllTopics(apps []string) {
+	all := maps.Clone(s.initial)
+	maps.Copy(all, s.found)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		isPlan := func(id string) bool { return name == plan.ManifestTopicName(id) || name == plan.ProgressTopic(id) }
+		switch now := s.found[name]; {
+		case now != nil && now.Internal, slices.ContainsFunc(apps, isPlan):
+		case s.topic(name) != nil, isSameTopic(s.initial[name], now):
+			s.add(name, other, "", true)
+		default:
+			s.warn("topic %s is left out, because it was created or deleted during the save", name)
+		}
+	}
 }
 
 // findApps returns the ids of the apps to save.
@@ -203,10 +217,8 @@ func (s *save) addApp(ctx context.Context, id string) error {
 	}
 	m := a.plan()
 	if a.Manifest == nil && !slices.ContainsFunc(a.Offsets, func(o offset) bool { return checkpoint.IsCheckpoint(o.Metadata) }) {
-		if id == s.App {
+		if id == s.App || slices.Contains(s.Scope.Apps, id) {
 			return plantopic.ErrNoApp
-		} else if slices.Contains(s.Scope.Apps, id) {
-			return fmt.Errorf("app %q: %w", id, plantopic.ErrNoApp)
 		}
 		return nil
 	}
@@ -244,16 +256,12 @@ func (s *save) isRunning(ctx context.Context, app string) (bool, error) {
 	return err == nil && len(group.Members) > 0, err
 }
 
-// add adds a topic to the savepoint if it exists. If whole is set, all of its records are saved, not just the unread
+// add adds one of s.found to the savepoint. If whole is set, all of its records are saved, not just the unread
 // ones.
 func (s *save) add(name string, k kind, app string, whole bool) {
-	found := s.found[name]
-	if found == nil {
-		return
-	}
 	t := s.topic(name)
 	if t == nil {
-		t = &topic{Name: name, ID: found.ID[:], Kind: other}
+		t = &topic{Name: name, ID: s.found[name].ID[:], Kind: other}
 		s.index.Topics = append(s.index.Topics, t)
 	}
 	t.App = cmp.Or(t.App, app)

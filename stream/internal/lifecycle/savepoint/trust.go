@@ -53,13 +53,8 @@ func (all scopes) load(ctx context.Context, cfg Config, id string) (_ *scope.Sco
 	if all[id] != nil {
 		return all[id], nil
 	}
-	app := id
-	if owner, isRebuild := plan.RebuildOwner(id); isRebuild {
-		app = owner
-	}
-	if cfg.Named.Program != nil && cfg.Named.Program.App != app {
-		cfg.Named.Program = nil
-	}
+	app := plan.ServingApp(id)
+	cfg.Named.Program = scope.ProgramOf(ctx, app)
 	all[id], err = scope.Load(ctx, cfg.Client, app, cfg.Named)
 	return all[id], err
 }
@@ -106,6 +101,7 @@ func (r *restore) checkScopes() error {
 	var refusals []error
 	for i, a := range r.apps {
 		accesses := client.OnTopics(kmsg.ACLOperationDelete, r.present[a.ID].obsolete...)
+		accesses = append(accesses, client.OnTopics(kmsg.ACLOperationWrite, r.present[a.ID].manifest.WrittenRowTopics()...)...)
 		need := func(isNeeded bool, operation kmsg.ACLOperation, t *topic) {
 			if isNeeded {
 				accesses = append(accesses, client.OnTopics(operation, t.Name)...)

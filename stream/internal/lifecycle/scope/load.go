@@ -47,16 +47,16 @@ func (n Named) programAllows(a client.Access) bool {
 	return n.Program != nil && (slices.Contains(n.Program.CreatedTopics(), a.Name) || slices.ContainsFunc(n.Program.Resources(), allows))
 }
 
-type programKey struct{}
+type programKey struct{ app string }
 
 // WithProgram passes [Named.Program] through a function of package admin that has no parameter for it. See [ProgramOf].
 func WithProgram(ctx context.Context, program *deploy.Manifest) context.Context {
-	return context.WithValue(ctx, programKey{}, program)
+	return context.WithValue(ctx, programKey{program.App}, program)
 }
 
-// ProgramOf returns the program that [WithProgram] has put into ctx, or nil.
-func ProgramOf(ctx context.Context) *deploy.Manifest {
-	program, _ := ctx.Value(programKey{}).(*deploy.Manifest)
+// ProgramOf returns the program that [WithProgram] has put into ctx for an app, or nil.
+func ProgramOf(ctx context.Context, app string) *deploy.Manifest {
+	program, _ := ctx.Value(programKey{app}).(*deploy.Manifest)
 	return program
 }
 

@@ -32,6 +32,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 // mode says how a scope finds out what the app's users may do.
@@ -90,8 +91,10 @@ func (s *Scope) HasOnlyOwnWriters(topic string) bool {
 func (s *Scope) Check(accesses ...client.Access) error {
 	var foreign, unnamed, reasons []string
 	for _, a := range accesses {
-		switch {
+		switch _, isCopy := plan.RebuildOfChangelog(s.app, a.Name); {
 		case s.allows(a, s.isNamed(a)):
+		case isCopy && s.isOwn(a) && plan.ValidName(a.Name): // 0.2 didn't always grant these, and naming one wouldn't let the app read it
+			return fmt.Errorf("%w: the app needs a copy of its state, but %s: %s", client.ErrOutOfScope, s.reason(a), deploy.GrantAdvice)
 		case s.allows(a, true) && plan.ValidName(a.Name):
 			unnamed = append(unnamed, a.Name)
 			reasons = append(reasons, s.reason(a))
@@ -110,7 +113,7 @@ func (s *Scope) Check(accesses ...client.Access) error {
 	if s.mode == unknownUsers {
 		why = "you need permission to describe the cluster to find out what the app's users may do"
 	}
-	return fmt.Errorf("%w: %s, and %s: if app %s should use these topics, run the `leat` command with --allow-topic %s (Config.AllowTopics)",
+	return fmt.Errorf("%w: %s, and %s: if app %s should use these topics, add --allow-topic %s (Config.AllowTopics)",
 		client.ErrOutOfScope, sortedList(reasons, "; "), why, s.app, sortedList(unnamed, ","))
 }
 
@@ -166,10 +169,9 @@ func (s *Scope) isOwn(a client.Access) bool {
 // isNeverGranted reports whether the app's users may neither write nor delete a topic, which then isn't the app's, whatever its name.
 //
 // Version 0.2 granted each topic by itself. If shop's users have such grants, but none for "shop-payments-changelog", that topic
-// may belong to another team's Kafka Streams app. The exceptions are the copies that a reset makes, which 0.2 didn't always grant.
+// may belong to another team's Kafka Streams app.
 func (s *Scope) isNeverGranted(a client.Access) bool {
-	_, isCopy := plan.RebuildOfChangelog(s.app, a.Name)
-	if a.Resource != kmsg.ACLResourceTypeTopic || len(s.users) == 0 || isCopy {
+	if a.Resource != kmsg.ACLResourceTypeTopic || len(s.users) == 0 {
 		return false
 	}
 	write := client.Access{Operation: kmsg.ACLOperationWrite, Resource: a.Resource, Name: a.Name}
@@ -200,10 +202,7 @@ func (s *Scope) limitTo(acls []metadata.ACL) {
 	s.mode = byACLs
 	s.listed = acls
 	s.acls = metadata.NewACLs(acls)
-	app := s.app
-	if owner, isRebuild := plan.RebuildOwner(app); isRebuild {
-		app = owner
-	}
+	app := plan.ServingApp(s.app)
 	planTopic := plan.ManifestTopicName(app)
 	specific := metadata.NewACLs(slices.DeleteFunc(slices.Clone(acls), func(acl metadata.ACL) bool { return !plan.Owns(app, acl.Name) }))
 	s.users = slices.DeleteFunc(s.writersOf(planTopic), func(writer metadata.Access) bool {

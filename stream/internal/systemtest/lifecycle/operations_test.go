@@ -270,15 +270,10 @@ func TestWaysOutOfARestoreWithoutItsSavepoint(t *testing.T) {
 func TestInterruptedRestoreOfTwoApps(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
-	as := func(c *cluster, app string) *cluster {
-		other := *c
-		other.config.AppID = app
-		return &other
-	}
 	old := newCluster(t).create(1, in.Name, out.Name)
 	old.send("a")
 	old.run(joined())
-	as(old, "second").run(joined())
+	old.forApp("second").run(joined())
 	dir := old.save(admin.SaveOptions{Retire: true, Apps: []string{"second"}})
 
 	c := newCluster(t)
@@ -293,11 +288,11 @@ func TestInterruptedRestoreOfTwoApps(t *testing.T) {
 		}
 	}
 	c.send("b")
-	as(c, "second").run(joined())
+	c.forApp("second").run(joined())
 	c.restore(dir)
 	c.run(joined())
 	c.send("c")
-	as(c, "second").run(joined())
+	c.forApp("second").run(joined())
 	c.expect(c.values(out.Name), "ab ab abc")
 }
 

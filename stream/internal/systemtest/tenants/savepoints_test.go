@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/secured"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 func copyOf(t testing.TB, template string) *cluster {
@@ -103,6 +105,7 @@ func TestSavepoints(t *testing.T) {
 	for name, test := range map[string]func(*cluster){
 		"further users": checkFurtherUsers, "lost topics": checkLostTopics, "after a reset": checkSaveAfterReset, "move": checkMove,
 		"an operator who isn't a user": checkReadOnlyOperator, "both apps": checkRestoreOfBothApps,
+		"move of both apps": checkMoveOfBothApps, "grants without the copies": checkGrantsWithoutCopies, "backup user": checkBackupUser,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -200,4 +203,51 @@ func checkReadOnlyOperator(c *cluster) {
 	c.forge([]forgery{add(inputOf(tenant), inputOf("ledger"))})
 	_, err := admin.Save(c.t.Context(), c.config(tenant, "ledger"), c.newSavepoint(), admin.SaveOptions{})
 	c.wantError(err, "--allow-topic "+inputOf("ledger"), "describe the cluster")
+}
+
+func checkMoveOfBothApps(old *cluster) {
+	compared, err := admin.ComparePlan(old.t.Context(), program(old.t, "ledger", 1), old.config("ledger", secured.Admin))
+	must(old.t, err)
+	exported, err := compared.Export()
+	must(old.t, err)
+	ledger := filepath.Join(old.t.TempDir(), "ledger.json")
+	must(old.t, os.WriteFile(ledger, exported, 0o600))
+	_, err = old.save(tenant, "--file", ledger)
+	old.wantError(err, "isn't being saved")
+	old.mustSave(tenant, "--with-app", "ledger", "--retire", "--whole-topics", "--file", old.planFile(), "--file", ledger)
+
+	c := startCluster(old.t, old.t.TempDir())
+	defer c.stop()
+	for app, file := range map[string]string{tenant: old.planFile(), "ledger": ledger} {
+		c.mustRun("topology", "acls", "--file", file, "--principal", "User:"+app, "--vault", vaultOf(app), "--apply")
+	}
+	c.mustRun("app", "restore", old.newSavepoint(), "--file", ledger, "--file", old.planFile(), "--yes")
+}
+
+// Version 0.2 didn't grant the names of the copies from which an app corrects its keyed outputs.
+func checkGrantsWithoutCopies(c *cluster) {
+	must(c.t, c.tester.AlterConfigs(c.t.Context(), client.TopicResource(outputOf(tenant)), map[string]string{"cleanup.policy": "compact"}))
+	c.mustSave(tenant)
+	c.runApp(tenant, 2)
+	secured.Apply(c.t, c.tester, "kafka-acls.sh --deny-principal User:shop --operation All --resource-pattern-type prefixed --topic shop-rebuild-")
+	for _, args := range [][]string{{"app", "reset", tenant}, {"app", "restore", c.newSavepoint(), "--app", tenant}} {
+		for _, flag := range []string{"--dry-run", "--yes"} {
+			_, err := c.run(c.t.Context(), append(args, flag)...)
+			c.wantError(err, "shop-rebuild-", deploy.GrantAdvice)
+		}
+	}
+	c.runApp(tenant, 2)
+}
+
+// A user with the permissions in docs/guides/savepoints.md saves a stopped app, although it may not fence the app's source.
+func checkBackupUser(c *cluster) {
+	c.createTopics("shop-rows-source", "shop-rows-source-position")
+	c.forge([]forgery{add(inputOf(tenant), "shop-rows-source")})
+	c.allow("ledger", "--operation Read --operation DescribeConfigs --topic *")
+	c.allow("ledger", "--operation Describe --group shop --cluster")
+	saved, err := admin.Save(c.t.Context(), c.config(tenant, "ledger"), c.newSavepoint(), admin.SaveOptions{})
+	must(c.t, err)
+	if !slices.ContainsFunc(saved.Topics, func(t admin.SavedTopic) bool { return t.Topic == "shop-rows-source-position" }) {
+		c.t.Errorf("the savepoint lacks the source's position: %v", saved.Topics)
+	}
 }
