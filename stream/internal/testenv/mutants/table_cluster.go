@@ -49,7 +49,7 @@ var clusterMutants = []mutant{
 		edits: []edit{{
 			file: "broker/internal/cluster/controller/controller.go",
 			old:  "w.proposal = c.proposed",
-			new:  "$old; if $bug { c.finish(w, c.image); return }",
+			new:  "$old; if $bug { w.commit(c.image); return }",
 		}},
 	},
 	{
