@@ -100,7 +100,7 @@ type settings struct {
 	losesDisks  bool          // faults may destroy data, so progress isn't required while a node is down
 	wrongClocks bool          // clocks of nodes may be wrong
 	compactsAll bool          // the topics of the coordinators are compacted too, so their replicas may differ
-	bulkBytes   int64         // writes larger than this bypass the journal; see storage.Env
+	bulkBytes   int64         // batches larger than this bypass the journal; see storage.Env
 	journalLogs int           // see storage.Env
 	tightDisks  bool          // disks report little free space
 	healAfter   time.Duration // how long a node may be down before its replicas are recreated

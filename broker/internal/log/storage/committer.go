@@ -1,9 +1,9 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"path"
 	"sync"
 	"sync/atomic"
 
@@ -46,6 +46,7 @@ type CommitRequest struct {
 //
 //   - it is the only log in the round and has little new data,
 //   - it has so much new data that writing it twice would cost more than a sync (such logs are synced in parallel),
+//   - one of its new batches is too large for a journal entry (these logs are synced in parallel too),
 //   - it is new, and its directory entries aren't durable yet,
 //   - it is compacted with max.compaction.lag.ms set, or
 //   - the journal is full.
@@ -132,8 +133,6 @@ func (d *Directory) Commit(requests []CommitRequest) {
 	begin := d.env.Now()
 	logs := 0
 	entries := d.entries[:0]
-	alone := d.alone[:0]
-	bulk := d.bulk[:0]
 	for _, r := range requests {
 		l := r.Log
 		if l.inRound {
@@ -145,10 +144,8 @@ func (d *Directory) Commit(requests []CommitRequest) {
 			l.roundErr = l.Damaged()
 		} else if e, ok := l.beginCommit(); ok {
 			entries = append(entries, e)
-		} else if l.hasBulk() {
-			bulk = append(bulk, l)
 		} else {
-			alone = append(alone, l)
+			d.bypass(l)
 		}
 	}
 	for rest := entries; len(rest) > 0; {
@@ -156,9 +153,9 @@ func (d *Directory) Commit(requests []CommitRequest) {
 		err := d.journal.write(rest[:n])
 		for i := range rest[:n] {
 			l := rest[i].log
-			if errors.Is(err, errNoJournal) {
+			if errors.Is(cmp.Or(err, rest[i].failed), errNoJournal) {
 				rest[i].segment.file.release()
-				alone = append(alone, l)
+				d.bypass(l)
 			} else {
 				l.roundErr = l.endCommit(&rest[i], err)
 			}
@@ -168,22 +165,31 @@ func (d *Directory) Commit(requests []CommitRequest) {
 	for _, r := range requests {
 		r.Log.inRound = false
 	}
-	setInRound(true, alone, bulk)
+	setInRound(true, d.alone, d.bulk)
 	// Answer the journaled logs first, so that they don't wait for the slower individual syncs.
 	tell(requests, false)
-	d.syncLogs(alone, func(l *Log, err error) { l.roundErr = err })
-	d.syncBulk(bulk)
+	d.syncLogs(d.alone, func(l *Log, err error) { l.roundErr = err })
+	d.syncBulk(d.bulk)
 	tell(requests, true)
-	setInRound(false, alone, bulk)
+	setInRound(false, d.alone, d.bulk)
 	if d.env.Synced != nil {
 		d.env.Synced(d.env.Now().Sub(begin), logs)
 	}
 	clear(entries)
-	clear(alone)
-	clear(bulk)
+	clear(d.alone)
+	clear(d.bulk)
 	d.entries = entries
-	d.alone = alone
-	d.bulk = bulk
+	d.alone = d.alone[:0]
+	d.bulk = d.bulk[:0]
+}
+
+// bypass adds a log to those that the current round syncs directly.
+func (d *Directory) bypass(l *Log) {
+	if l.hasBulk() {
+		d.bulk = append(d.bulk, l)
+	} else {
+		d.alone = append(d.alone, l)
+	}
 }
 
 // roundOf returns how many leading entries fit in one journal write. The result is at least one.
@@ -191,7 +197,7 @@ func (d *Directory) roundOf(entries []entry) int {
 	head := 0
 	size := int64(0)
 	for n := range entries {
-		head += entrySize(path.Base(entries[n].log.dir))
+		head += entries[n].headerBytes()
 		size += entries[n].size
 		full := n == d.env.JournalLogs || head > roundEntryBytes || size > roundBytes
 		if n > 0 && full {

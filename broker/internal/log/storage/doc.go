@@ -84,8 +84,8 @@
 // # Costs
 //
 // An append costs one CRC and one pwrite, and doesn't allocate. A sync costs one fdatasync and a 40-byte write. With
-// the journal, one fdatasync covers all logs, but each record is written twice, so a log with more than 64 KiB of new
-// records bypasses it.
+// the journal, one fdatasync covers all logs, but each record is written twice, so a log with more than 128 KiB of new
+// records bypasses it. So does a log with a new batch of more than 64 KiB.
 //
 // A read costs one pread, and usually a second to find where to stop. Starting a new segment blocks appends for about
 // ten file operations. With flush=interval or flush=os, it also waits for the previous segment to be synced. An idle

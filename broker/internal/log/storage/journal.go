@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // journal makes new records in many logs durable with a single sync.
@@ -78,8 +79,9 @@ type journal struct {
 	oldest   uint64 // the rounds before this one are obsolete
 	previous []byte // the header of the last round
 	buffer   []byte
-	retry    time.Time // when to retry after failing to enlarge a file
-	crowded  bool      // the warning about reaching Env.JournalLogs has been logged
+	parts    []journaled // the result of split
+	retry    time.Time   // when to retry after failing to enlarge a file
+	crowded  bool        // the warning about reaching Env.JournalLogs has been logged
 }
 
 type journalFile struct {
@@ -98,9 +100,14 @@ const (
 	// journalGrowth caps a journal file at this multiple of Env.JournalBytes. The size doubles with each switch between
 	// files, so a quiet broker uses little space and has little to read after a crash.
 	journalGrowth = 16
-	// journaledBytes is the maximum size of an entry's records. Beyond that, writing them twice is slower than syncing
-	// their log (see Env.BulkBytes).
+	// journaledBytes is the maximum size of a stored entry's records. It is part of the format: recovery treats a larger
+	// entry as damage, and so does version 0.2, to which a broker may be rolled back after a crash.
 	journaledBytes = 64 << 10
+	// splitFactor is the multiple of Env.BulkBytes up to which a log's new records are split into several stored entries.
+	// Beyond that, writing them twice is slower than syncing their log. The resulting 128 KiB leave room for the five
+	// batches of 16 KiB that a Java producer has in flight, so its rounds don't pay for both kinds of sync. The result must
+	// not exceed roundBytes, on which recovery relies (see withoutRounds).
+	splitFactor = 2
 	// roundBytes limits the size of a round's records, so that a file can hold several rounds.
 	roundBytes = 512 << 10
 	// roundEntryBytes limits the encoded size of a round's entries, so that its header fits in maxHeader.
@@ -121,7 +128,7 @@ func (j *journal) init(d *Directory) {
 	j.settled.L = &j.mu
 }
 
-// entry describes one log's new records in a journal round.
+// entry describes one log's new records in a journal round. It is stored as one or more parts (see journal.split).
 type entry struct {
 	log        *Log
 	segment    *segment
@@ -133,11 +140,18 @@ type entry struct {
 	failed     error
 }
 
+// headerBytes returns how much of a round's header the entry can need. Any two adjacent parts exceed Env.BulkBytes
+// together, which bounds their number.
+func (e *entry) headerBytes() int {
+	parts := 1 + 2*int((e.size-1)/e.log.env.BulkBytes)
+	return parts * entrySize(path.Base(e.log.dir))
+}
+
 // errNoJournal tells the caller to bypass the journal and sync the logs directly. It isn't a failure.
 var errNoJournal = errors.New("storage: no journal")
 
-// write makes the entries' records durable. If an entry's records can't be read, it sets that entry's failed field.
-// It skips logs that have been truncated in the meantime, since truncation already synced them.
+// write makes the entries' records durable. If an entry's records can't be read or split, it sets that entry's failed
+// field. It skips logs that have been truncated in the meantime, since truncation already synced them.
 func (j *journal) write(entries []entry) error {
 	if len(entries) == 1 && entries[0].size < blockSize {
 		// Syncing the log directly is faster: it only updates its last block, whereas the journal would start a new one.
@@ -147,7 +161,7 @@ func (j *journal) write(entries []entry) error {
 	defer j.mu.Unlock()
 	head, size := 0, 0
 	for i := range entries {
-		head += entrySize(path.Base(entries[i].log.dir))
+		head += entries[i].headerBytes()
 		size += int(entries[i].size)
 	}
 	f, err := j.room(int64(j.startOfBatches(head) + size))
@@ -162,13 +176,20 @@ func (j *journal) write(entries []entry) error {
 		}
 		batches := j.buffer[end : end+int(e.size)]
 		e.failed = vfs.ReadFull(e.file, batches, e.position)
+		if e.failed == nil {
+			e.failed = j.split(e, batches)
+		}
 		if e.failed != nil {
 			continue
 		}
-		b = (&journaled{log: path.Base(e.log.dir), topic: e.log.topicID, generation: e.generation, base: e.segment.base,
-			position: e.position, end: e.end, size: e.size, sum: crc32.Checksum(batches, castagnoli)}).appendTo(b)
+		for _, part := range j.parts {
+			b = part.appendTo(b)
+		}
 		end += len(batches)
 		f.logs[e.log.dir] = e.log
+	}
+	if len(b) == headerFixed {
+		return nil // no entry is left, so save the sync
 	}
 	err = j.end(b, end)
 	if errors.Is(err, vfs.ErrNoSpace) {
@@ -177,6 +198,39 @@ func (j *journal) write(entries []entry) error {
 		return j.directory.fence(err)
 	}
 	return nil
+}
+
+// split divides an entry's batches into j.parts, each with whole batches of at most Env.BulkBytes in total. It returns
+// errNoJournal if a single batch is larger than that.
+func (j *journal) split(e *entry, batches []byte) error {
+	j.parts = j.parts[:0]
+	part := journaled{log: path.Base(e.log.dir), topic: e.log.topicID, generation: e.generation, base: e.segment.base, position: e.position}
+	for len(batches) > 0 {
+		part.size, part.end = int64(len(batches)), e.end
+		if limit := e.log.env.BulkBytes; part.size > limit {
+			part.size, part.end = wholeBatches(batches[:limit])
+		}
+		if part.size == 0 {
+			return errNoJournal
+		}
+		part.sum = crc32.Checksum(batches[:part.size], castagnoli)
+		j.parts = append(j.parts, part)
+		part.position += part.size
+		batches = batches[part.size:]
+	}
+	return nil
+}
+
+// wholeBatches returns the size of the complete batches at the start of data, and the offset that follows them.
+func wholeBatches(data []byte) (size, end int64) {
+	for {
+		batch, _, err := record.Parse(data[size:])
+		if err != nil {
+			return size, end
+		}
+		size += int64(len(batch))
+		end = batch.NextOffset()
+	}
 }
 
 // startOfBatches returns where the batches will begin within the next round, given the encoded size of its entries.
@@ -190,7 +244,7 @@ func (j *journal) begin(entries, batches int) (head []byte, start int) {
 	f := &j.files[j.current]
 	start = j.startOfBatches(entries)
 	j.buffer = slices.Grow(j.buffer[:0], start+batches)[:start+batches]
-	clear(j.buffer[:start]) // skipped entries leave a gap, which must not hold stale bytes
+	clear(j.buffer[:start]) // the entries may leave a gap, which must not hold stale bytes
 	h := header{id: j.id, sequence: j.sequence + 1, oldest: j.oldest, file: j.current, length: f.length, position: f.used, start: int64(start)}
 	return h.appendTo(j.buffer[:0]), start
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -31,6 +32,33 @@ type journalRun struct {
 	step       int
 	checking   bool
 	crashes    int
+	routes     map[route]int // how often commits took each route
+}
+
+// route is the way in which a commit made a log's new records durable.
+type route string
+
+const (
+	oneEntry       route = "one journal entry"
+	severalEntries route = "several journal entries"
+	smallSync      route = "a sync of few records"
+	bulkSync       route = "a sync of too many records for the journal"
+)
+
+// routeOf returns the route of a commit that has just ended. from is how much of the segment was durable before.
+func routeOf(l *Log, from int64) route {
+	s := l.active()
+	size := s.size.Load() - from
+	journaled := s.journaled > s.syncedSize
+	switch {
+	case journaled && size > l.env.BulkBytes:
+		return severalEntries
+	case journaled:
+		return oneEntry
+	case size > splitFactor*l.env.BulkBytes:
+		return bulkSync
+	}
+	return smallSync
 }
 
 // journalConfig lets records stay in the journal for a while: a new segment syncs the one before.
@@ -57,7 +85,7 @@ func (r *journalRun) open(disk vfs.FS) (*Directory, error) {
 	env := testEnv(disk)
 	env.Go = func(f func()) { r.background = append(r.background, f) }
 	env.JournalBytes = 16 << 10
-	env.BulkBytes = 4 << 10
+	env.BulkBytes = 3 << 10
 	return OpenDirectory(env, "data")
 }
 
@@ -150,11 +178,16 @@ func (r *journalRun) commit() {
 			continue
 		}
 		want := m.log.EndOffset()
+		due := m.log.SyncedOffset() < want
+		from := max(m.log.active().syncedSize, m.log.active().journaled)
 		requests = append(requests, CommitRequest{m.log, func(synced int64, err error) {
 			if err != nil || synced < want {
 				r.t.Fatalf("step %d: synced to %d of %d, %v", r.step, synced, want, err)
 			}
 			m.synced = synced
+			if due {
+				r.routes[routeOf(m.log, from)]++
+			}
 		}})
 	}
 	r.directory.Commit(requests)
@@ -228,7 +261,7 @@ func TestJournalSurvivesCrashes(t *testing.T) {
 	for seed := range slow.Rounds[uint64](1, 6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			r := &journalRun{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMem()}
+			r := &journalRun{t: t, random: rand.New(rand.NewPCG(seed, 0)), disk: vfs.NewMem(), routes: map[route]int{}}
 			var err error
 			r.directory, err = r.open(vfs.NewFaulty(r.disk, r.before))
 			if err != nil {
@@ -258,6 +291,11 @@ func TestJournalSurvivesCrashes(t *testing.T) {
 			}
 			if r.directory.journal.files[1].used == 0 {
 				t.Fatal("the journal did not need its second file")
+			}
+			for _, way := range []route{oneEntry, severalEntries, smallSync, bulkSync} {
+				if r.routes[way] == 0 {
+					t.Errorf("no commit used %s", way)
+				}
 			}
 			r.runBackground()
 			if err := r.directory.Close(); err != nil {
@@ -454,6 +492,66 @@ func TestBulkSkipsTheJournal(t *testing.T) {
 		if l := mustLog(t, after, "topic", n, 1); l.EndOffset() != 2 || l.Doubtful() {
 			t.Errorf("after a power failure, log %d ends at %d, and is doubtful: %v", n, l.EndOffset(), l.Doubtful())
 		}
+	}
+}
+
+// TestJournalSplitsRecordsAtBatches commits more records than fit in a journal entry, and cuts the power.
+func TestJournalSplitsRecordsAtBatches(t *testing.T) {
+	// Version 0.2 treats a larger entry as damage, and a broker may be rolled back to it after a crash.
+	const readableByPreviousVersion = 64 << 10
+	open := func(t *testing.T, d *Directory) *Log {
+		l, err := d.Log(LogID{Topic: "topic", TopicID: [16]byte{1}}, DefaultConfig()) // a new segment would sync the records
+		if err != nil {
+			t.Fatal(err)
+		}
+		return l
+	}
+	for name, test := range map[string]struct {
+		batches []int   // their sizes in KiB
+		ends    []int64 // of the entries; the log already has one record
+	}{
+		"one entry":               {[]int{16, 16, 16}, []int64{4}},
+		"five ordinary batches":   {[]int{16, 16, 16, 16, 16}, []int64{4, 6}},
+		"as many entries as fit":  {[]int{2, 63, 2}, []int64{2, 3, 4}},
+		"a large batch":           {[]int{65}, nil},
+		"a large batch after one": {[]int{16, 65}, nil},
+		"too many batches":        {slices.Repeat([]int{16}, 4*splitFactor), nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfs.NewMem()
+			d := mustOpenDirectory(t, disk)
+			l := open(t, d)
+			commit(t, d, l, 100) // its names are durable now
+			last := len(test.batches) - 1
+			for _, size := range test.batches[:last] {
+				mustAppend(t, l, batchOf(1, size<<10, "x"))
+			}
+			commit(t, d, l, test.batches[last]<<10)
+
+			crashed := disk.Crash(nil)
+			data, err := vfs.ReadFile(crashed, "data/journal.0")
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+				t.Fatal(err)
+			}
+			content := decodeJournal(journalFiles{data})
+			var ends []int64
+			for _, e := range content.entries {
+				ends = append(ends, e.end)
+				if whole, _ := wholeBatches(e.batches); whole != e.size || e.size > readableByPreviousVersion {
+					t.Errorf("an entry has %d bytes, of which %d are whole batches", e.size, whole)
+				}
+			}
+			if content.damaged || !slices.Equal(ends, test.ends) {
+				t.Errorf("the entries end at %v, want %v; damaged: %v", ends, test.ends, content.damaged)
+			}
+			if test.ends == nil && d.journal.sequence > 0 {
+				t.Error("an empty round was written")
+			}
+			after := open(t, mustOpenDirectory(t, crashed))
+			if after.EndOffset() != l.EndOffset() || after.Doubtful() {
+				t.Errorf("the log ends at %d, want %d; doubtful: %v", after.EndOffset(), l.EndOffset(), after.Doubtful())
+			}
+		})
 	}
 }
 

@@ -34,8 +34,8 @@ type Env struct {
 	// open until it is synced, so the two files can tie up twice this many descriptors. If more logs than this are
 	// written continuously, the journal saves few syncs. Default: [DefaultJournalLogs].
 	JournalLogs int
-	// BulkBytes is the amount of new data above which group commit syncs a log directly instead of journaling it. The
-	// default, 64 KiB, is also the maximum.
+	// BulkBytes is the most data that one stored journal entry holds. Group commit syncs a log directly if it has a larger
+	// new batch, or more than twice as much new data. The default, 64 KiB, is also the maximum.
 	BulkBytes int64
 	// Synced, if set, is called after each group commit with its duration and the number of logs synced. It is called
 	// from a single goroutine and must not block.

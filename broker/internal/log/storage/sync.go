@@ -98,7 +98,8 @@ func (l *Log) endSync(t syncTarget, failed error) error {
 	return nil
 }
 
-// hasBulk reports whether the log has too many new records for the journal.
+// hasBulk reports whether the log has so many new records that, if it bypasses the journal, it is synced in parallel
+// with others.
 func (l *Log) hasBulk() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -114,7 +115,7 @@ func (l *Log) beginCommit() (entry, bool) {
 	s := l.active()
 	position := max(s.syncedSize, s.journaled)
 	size := s.size.Load() - position
-	if l.closed || l.unnamed || size > l.env.BulkBytes || l.config().RemovesInTime() || l.writable() != nil {
+	if l.closed || l.unnamed || size > splitFactor*l.env.BulkBytes || l.config().RemovesInTime() || l.writable() != nil {
 		return entry{}, false
 	}
 	f, err := s.file.acquire()
