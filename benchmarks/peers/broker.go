@@ -26,22 +26,22 @@ type broker struct {
 	network     *network // nil without proxies
 }
 
-// startBroker returns a broker for the trial's system. fsync applies only to Leat.
-func (t *trial) startBroker(ctx context.Context, fsync bool) (_ *broker, err error) {
+// startBrokers returns a cluster of the trial's system, without proxies. fsync applies only to Leat.
+func (t *trial) startBrokers(ctx context.Context, nodes int, fsync bool) (_ *broker, err error) {
 	switch {
 	case t.system == leat && fsync:
-		return t.startLeat(ctx)
+		return t.startLeatCluster(ctx, nodes, nil)
 	case t.system == leat:
-		return t.startLeat(ctx, "flush=os")
-	case t.kafka == nil || t.kafka.err() != nil:
-		t.kafka, err = t.startKafka(ctx, 1, nil)
+		return t.startLeatCluster(ctx, nodes, nil, "flush=os")
+	case t.kafka == nil || t.kafka.err() != nil || len(t.kafka.nodes) != nodes:
+		t.kafka, err = t.startKafka(ctx, nodes, nil)
 		if err != nil {
 			return nil, err
 		}
 		t.cold = true
 	}
 	b := *t.kafka
-	t.jvms = append(t.jvms, b.process)
+	t.jvms = append(t.jvms, b.nodes...)
 	if t.system == syncedKafka {
 		b.topicConfig = map[string]string{"flush.messages": "1"}
 	}
@@ -53,7 +53,7 @@ func (t *trial) startLeat(ctx context.Context, settings ...string) (*broker, err
 	return t.startLeatCluster(ctx, 1, nil, settings...)
 }
 
-// startLeatCluster starts a Leat cluster whose traffic goes through n. For a single node, n may be nil.
+// startLeatCluster starts a Leat cluster whose traffic goes through n, unless n is nil.
 func (t *trial) startLeatCluster(ctx context.Context, nodes int, n *network, settings ...string) (*broker, error) {
 	ports, err := reserve(nodes, n)
 	if err != nil {
@@ -103,7 +103,7 @@ func reserve(nodes int, n *network) (ports []nodePorts, err error) {
 		if n != nil && err == nil {
 			port.advertise, err = n.proxy(port.listen, true)
 		}
-		if nodes > 1 && err == nil {
+		if n != nil && nodes > 1 && err == nil {
 			port.advertiseInternal, err = n.proxy(port.internal, false)
 		}
 		ports = append(ports, port)
@@ -137,8 +137,7 @@ log.segment.delete.delay.ms=50
 const kafkaOptions = "-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 " +
 	"-XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15"
 
-// startKafka starts a Kafka cluster whose traffic goes through n. For a single node, n may be nil. Later trials reuse
-// the cluster.
+// startKafka starts a Kafka cluster whose traffic goes through n, unless n is nil. Later trials reuse the cluster.
 func (b *bench) startKafka(ctx context.Context, nodes int, n *network) (*broker, error) {
 	s := &b.kafkaScope
 	if err := errors.Join(s.reset(), os.MkdirAll(s.dir, 0o700)); err != nil {

@@ -15,7 +15,7 @@ const (
 type fetch struct{ size int }
 
 func (w fetch) run(ctx context.Context, t *trial) error {
-	b, err := t.startBroker(ctx, false)
+	b, err := t.startBrokers(ctx, 1, false)
 	if err != nil {
 		return err
 	}

@@ -65,6 +65,33 @@ func procTime(file string) (name string, seconds float64) {
 // metered calls work and adds p's resource usage to the resulting sample. work also returns how many records or kB it
 // processed.
 func (t *trial) metered(p *process, work func() (sample, float64, error)) (sample, error) {
+	return t.meteredGroup(processGroup{p}, work)
+}
+
+// processGroup is a set of processes whose usage is added up.
+type processGroup []*process
+
+func (g processGroup) usage() (sum usage) {
+	for _, p := range g {
+		u := p.pid().usage()
+		sum.cpu += u.cpu
+		sum.read += u.read
+		sum.written += u.written
+	}
+	return sum
+}
+
+// holdings returns the MiB of memory and the number of open files.
+func (g processGroup) holdings() (memory float64, files int) {
+	for _, p := range g {
+		memory += p.pid().memory()
+		files += p.pid().openFiles()
+	}
+	return memory, files
+}
+
+// meteredGroup is like [trial.metered] for several processes.
+func (t *trial) meteredGroup(g processGroup, work func() (sample, float64, error)) (sample, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	peak := make(chan sample)
 	go func() {
@@ -74,12 +101,13 @@ func (t *trial) metered(p *process, work func() (sample, float64, error)) (sampl
 			case <-time.After(100 * time.Millisecond):
 			case <-ctx.Done():
 			}
-			highest.Memory = max(highest.Memory, p.pid().memory())
-			highest.Files = max(highest.Files, p.pid().openFiles())
+			memory, files := g.holdings()
+			highest.Memory = max(highest.Memory, memory)
+			highest.Files = max(highest.Files, files)
 		}
 		peak <- highest
 	}()
-	from := p.pid().usage()
+	from := g.usage()
 	jit := t.watchJIT()
 	s, amount, err := work()
 	stop()
@@ -87,7 +115,7 @@ func (t *trial) metered(p *process, work func() (sample, float64, error)) (sampl
 	s.Memory = highest.Memory
 	s.Files = highest.Files
 	s.JIT = jit()
-	to := p.pid().usage()
+	to := g.usage()
 	if amount > 0 {
 		s.CPU = (to.cpu - from.cpu) * 1e6 / amount
 		s.Read = (to.read - from.read) / amount
@@ -95,6 +123,25 @@ func (t *trial) metered(p *process, work func() (sample, float64, error)) (sampl
 	}
 	return s, err
 }
+
+// meteredAtDevice is like [trial.meteredGroup], but counts the bytes that the disks receive. It syncs them before and
+// after work, so a system that leaves its writes in the page cache is charged for them too.
+func (t *trial) meteredAtDevice(g processGroup, work func() (sample, float64, error)) (sample, error) {
+	t.syncDisks()
+	before := writtenToDevices()
+	var amount float64
+	s, err := t.meteredGroup(g, func() (s sample, _ float64, err error) {
+		s, amount, err = work()
+		return s, amount, err
+	})
+	t.syncDisks()
+	s.Written = (writtenToDevices() - before) / max(1, amount)
+	return s, err
+}
+
+// writtenToDevices returns the bytes that the whole machine has sent to its disks. A process's own counter overstates
+// small and repeated writes, because it charges a whole page cache folio whenever a part of one becomes dirty.
+func writtenToDevices() float64 { return 1024 * procValue("/proc/vmstat", "\npgpgout") }
 
 // watchJIT returns a function that reports the highest percentage of CPU time that any of the trial's JVMs has spent
 // compiling since watchJIT was called. It divides by the elapsed time if that is longer, because even a nearly idle
@@ -137,9 +184,7 @@ func (t *trial) totalUsage() (sum usage, memory float64) {
 			all = append(all, pid(child.Pid))
 		}
 	}
-	// Use the machine-wide write counter. Per-process counters round a small write up to a whole page cache folio, which
-	// would be unfair to PostgreSQL.
-	sum = usage{cpu: pid(os.Getpid()).usage().cpu, written: 1024 * procValue("/proc/vmstat", "\npgpgout")}
+	sum = usage{cpu: pid(os.Getpid()).usage().cpu, written: writtenToDevices()}
 	for _, p := range all {
 		sum.cpu += p.usage().cpu
 		memory += (procValue(p.proc("smaps_rollup"), "\nPss_Anon:") + procValue(p.proc("smaps_rollup"), "\nPss_Shmem:")) / 1024

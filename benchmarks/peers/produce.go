@@ -15,7 +15,7 @@ type transfer func(ctx context.Context, d time.Duration) (bytes int64, took time
 // measureBroker returns a [measure] that calls f repeatedly. slice limits the duration of each call.
 func (t *trial) measureBroker(b *broker, slice time.Duration, f transfer) measure {
 	return func(ctx context.Context, d time.Duration) (sample, error) {
-		return t.metered(b.process, func() (sample, float64, error) {
+		return t.meteredAtDevice(b.nodes, func() (sample, float64, error) {
 			var rates []float64
 			var megabytes float64
 			var total time.Duration
@@ -74,7 +74,7 @@ type produce struct {
 }
 
 func (w produce) run(ctx context.Context, t *trial) error {
-	b, err := t.startBroker(ctx, w.fsync)
+	b, err := t.startBrokers(ctx, 1, w.fsync)
 	if err != nil {
 		return err
 	}
@@ -118,14 +118,18 @@ func (w produce) transfer(ctx context.Context, d time.Duration, to *topic) (int6
 }
 
 // javaProducer is a workload in which Kafka's own producer, with its default settings, sends as fast as it can.
-func javaProducer(ctx context.Context, t *trial) error {
+type javaProducer struct {
+	replicas int // also the number of brokers
+}
+
+func (w javaProducer) run(ctx context.Context, t *trial) error {
 	const recordBytes, partitions = 300, 16
 	if !slices.Contains(t.wanted, family(kafka)) { // Kafka wasn't selected, so its producer hasn't been built yet
 		if _, err := t.buildFamily(ctx, family(kafka)); err != nil {
 			return err
 		}
 	}
-	b, err := t.startBroker(ctx, true)
+	b, err := t.startBrokers(ctx, w.replicas, true)
 	if err != nil {
 		return err
 	}
