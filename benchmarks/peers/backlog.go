@@ -10,9 +10,11 @@ import (
 const maxBacklog = 4e9
 
 // backlog returns a workload in which a job processes input as fast as it can.
-func backlog(name string) func(context.Context, *trial) error {
+func backlog(name string) func(context.Context, *trial) error { return backlogOfVariant(name, "") }
+
+func backlogOfVariant(name, variant string) func(context.Context, *trial) error {
 	return func(ctx context.Context, t *trial) error {
-		j, err := t.startJob(ctx, name)
+		j, err := t.startVariant(ctx, name, variant)
 		if err != nil {
 			return err
 		}

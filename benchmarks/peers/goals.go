@@ -20,7 +20,9 @@ var (
 // goalWorkloads are in the order in which they run.
 var goalWorkloads = []workload{
 	workloadNamed("stream-filter"),
-	{"stream-windows", backlog(windowsJob), []string{leat, orderedLeat, mappedLeat, flink}},
+	workloadNamed("stream-windows"),
+	workloadNamed("aggregate-whole"),
+	workloadNamed("aggregate-mapped"),
 	{"join-heap", joinHeap, onlyLeat},
 	{"ordered", runAt(manyPartitions, scaleOrdered), onlyLeat},
 	{"command-steps-1", runAt(oneBroker, commandSteps), onlyLeat},
@@ -106,12 +108,14 @@ func goalSummary(all results) string {
 	}
 	steps := func(row string, at point) float64 { return own(row, at) / own("produce", at) }
 	cores := func(s sample) float64 { return s.Cost.App / 100 }
+	memory := func(s sample) float64 { return s.Memory }
 
 	t := &verdicts{text: head("figure", "result", "goal", "")}
 	t.atLeast("Filter: speed relative to Flink", ratio("stream-filter", leat, flink), 1.3)
 	t.atLeast("Windows with partial aggregates: speed relative to Flink", ratio("stream-windows", leat, flink), 1.7)
-	t.atLeast("Windows with an ordered `Aggregate`: speed relative to Flink", ratio("stream-windows", orderedLeat, flink), 1)
-	t.show("The same, if events are mapped to two fields first, as in Flink", ratio("stream-windows", mappedLeat, flink))
+	t.atLeast("Ordered windows of whole events: speed relative to Flink", ratio("aggregate-whole", leat, flink), 0.9)
+	t.atLeast("Ordered windows of three fields: speed relative to Flink", ratio("aggregate-mapped", leat, flink), 0.9)
+	t.atMost("Ordered windows of whole events: peak memory in MiB", find("aggregate-whole", leat, point{}, memory), 300)
 	t.atMost("Stream join: live heap relative to its records", own("join-heap", point{}), 2.5)
 	t.atMost("Rollup of totals: peak memory relative to VictoriaMetrics", ratio("rollup-memory-total", leat, victoria), 3)
 	t.atMost("Rollup of rates: peak memory relative to VictoriaMetrics", ratio("rollup-memory-rate", leat, victoria), 3)

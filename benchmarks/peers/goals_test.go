@@ -29,13 +29,14 @@ func TestGoalSummaryMarksMissedGoals(t *testing.T) {
 		{Row: "stream-filter", System: leat, sample: sample{Value: 100}},
 		{Row: "stream-filter", System: flink, Error: "still compiling"},
 		{Row: "stream-windows", System: leat, sample: sample{Value: 200}},
-		{Row: "stream-windows", System: orderedLeat, sample: sample{Value: 80}},
+		{Row: "aggregate-whole", System: leat, sample: sample{Value: 80}},
+		{Row: "aggregate-whole", System: flink, sample: sample{Value: 100}},
 		{Row: "stream-windows", System: flink, sample: sample{Value: 100}},
 		{Row: "commands", System: leat, point: threeBrokers, sample: sample{Value: 30}},
 		{Row: "produce", System: leat, point: threeBrokers, sample: sample{Value: 6}},
 	})
 	for _, want := range []string{
-		"| – | at least 1.3 |  |", "| 2 | at least 1.7 |  |", "| 0.8 | at least 1 | **missed** |", "apart | 5 | at most 4 | **missed** |",
+		"| – | at least 1.3 |  |", "| 2 | at least 1.7 |  |", "| 0.8 | at least 0.9 | **missed** |", "apart | 5 | at most 4 | **missed** |",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing in\n%s", want, got)

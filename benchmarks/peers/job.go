@@ -68,11 +68,17 @@ func (t *trial) newJobOn(ctx context.Context, b *broker, name string, partitions
 
 // startJob runs a job in one process until the trial ends.
 func (t *trial) startJob(ctx context.Context, name string) (*job, error) {
+	return t.startVariant(ctx, name, "")
+}
+
+// startVariant is like startJob, for a variant that has the job's input and results.
+func (t *trial) startVariant(ctx context.Context, name, variant string) (*job, error) {
 	// These workloads don't measure group formation, so shorten the initial rebalance delay.
 	j, err := t.newJob(ctx, name, t.batchRecords, "group.initial.rebalance.delay.ms=200")
 	if err != nil {
 		return nil, err
 	}
+	j.variant = variant
 	j.engine, err = t.startEngine(t.system, 0)
 	if err != nil {
 		return nil, err
@@ -126,13 +132,8 @@ func (j *job) stateDir(instance int) string {
 
 func (j *job) start(ctx context.Context, engine *process, instance int) error {
 	name := j.name + j.variant
-	switch j.system {
-	case quickStreams:
+	if j.system == quickStreams {
 		name += "-10ms"
-	case orderedLeat:
-		name = orderedWindowsJob
-	case mappedLeat:
-		name = mappedWindowsJob
 	}
 	port := j.queryPorts[instance]
 	_, err := engine.ask(ctx, "start", name, j.app, j.broker.address, j.stateDir(instance), port.Listen, port.Advertise)

@@ -31,14 +31,19 @@ const (
 	hopsJob     = "hops"
 	pricesJob   = "prices"
 	orderedJob  = "ordered"
-	// orderedWindowsJob has the same results as windowsJob, but each whole event passes the repartition topic and is aggregated in order.
-	orderedWindowsJob = "ordered-windows"
-	// mappedWindowsJob is also ordered, but maps each event to its page and a number first, as Flink's job does.
-	mappedWindowsJob = "mapped-windows"
 	// These job names may be followed by a space and a number.
 	accountsJob = "accounts" // number of partitions
 	hoppingJob  = "hopping"  // number of windows per record
 	standbysJob = "standbys" // number of standby replicas; otherwise like windowsJob
+)
+
+// The variants of windowsJob that pass each event to an aggregation function after the repartition. The function has no
+// Merger, so Leat sorts its input.
+const (
+	// wholeVariant repartitions whole events.
+	wholeVariant = "-whole"
+	// mappedVariant maps each event to a summary first.
+	mappedVariant = "-mapped"
 )
 
 // The variants of jobs that run in a container.
@@ -130,19 +135,19 @@ func leatTopology(job string, number int) *topology.Topology {
 	summaries := topology.NewTopic("out", serde.String, serde.JSON[summary]())
 	page := func(e event) string { return e.Page }
 	amount := func(e event) int64 { return e.Amount }
+	summarize := func(e event) summary { return summary{e.ID, e.Page, e.Amount} }
 	switch job {
 	case filterJob:
-		events.Filter(func(e event) bool { return e.Type != "view" }).
-			MapValues(func(e event) summary { return summary{e.ID, e.Page, e.Amount} }).To(summaries)
+		events.Filter(func(e event) bool { return e.Type != "view" }).MapValues(summarize).To(summaries)
 	case windowsJob, standbysJob:
 		events.GroupBy("by-page", page).Window(topology.Tumbling(time.Minute)).Count("views").
 			To(topology.NewTopic("out", serde.Windowed(serde.String, time.Minute), serde.Int64))
-	case orderedWindowsJob:
+	case windowsJob + wholeVariant:
 		events.GroupBy("by-page", page).Window(topology.Tumbling(time.Minute)).Aggregate("views", func(n int64, _ event) int64 { return n + 1 }).
 			To(topology.NewTopic("out", serde.Windowed(serde.String, time.Minute), serde.Int64))
-	case mappedWindowsJob:
-		events.Map(func(_ string, e event) (string, int64) { return e.Page, 1 }).Repartition("by-page").
-			GroupByKey().Window(topology.Tumbling(time.Minute)).Aggregate("views", add).
+	case windowsJob + mappedVariant:
+		events.MapValues(summarize).GroupBy("by-page", func(s summary) string { return s.Page }).
+			Window(topology.Tumbling(time.Minute)).Aggregate("views", func(n int64, _ summary) int64 { return n + 1 }).
 			To(topology.NewTopic("out", serde.Windowed(serde.String, time.Minute), serde.Int64))
 	case joinJob:
 		events.Join("paid", t.From(eventsIn("payments")), topology.Within(time.Minute).Grace(time.Minute),

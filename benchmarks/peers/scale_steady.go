@@ -40,7 +40,7 @@ func scaleJoin(ctx context.Context, t *trial) error {
 	return t.runSteady(ctx, pricesJob, !t.onlyCounts)
 }
 func scaleOrdered(ctx context.Context, t *trial) error {
-	return t.runSteady(ctx, orderedWindowsJob, !t.onlyCounts)
+	return t.runSteady(ctx, windowsJob+wholeVariant, !t.onlyCounts)
 }
 func scaleStandbys(ctx context.Context, t *trial) error {
 	return t.runSteady(ctx, standbysJob+" 1", false)

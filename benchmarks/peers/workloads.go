@@ -8,8 +8,6 @@ import (
 // The systems. The first word of each is its name in the flag --systems.
 const (
 	leat            = "Leat"
-	orderedLeat     = "Leat with ordering"                  // an Aggregate without a Merger, instead of Count
-	mappedLeat      = "Leat with ordering of mapped events" // also drops the unused fields before the repartition, as Flink's job does
 	kafkaStreams    = "Kafka Streams"
 	quickStreams    = "Kafka Streams, 10 ms" // commits every 10 ms instead of every 100 ms
 	flink           = "Flink"
@@ -37,7 +35,9 @@ var allBrokers = []string{leat, kafka, syncedKafka}
 // workloads are in the order in which they run.
 var workloads = []workload{
 	{"stream-filter", backlog(filterJob), []string{leat, kafkaStreams, flink, goka}},
-	{"stream-windows", backlog(windowsJob), []string{leat, orderedLeat, kafkaStreams, flink}},
+	{"stream-windows", backlog(windowsJob), []string{leat, kafkaStreams, flink}},
+	{"aggregate-whole", backlogOfVariant(windowsJob, wholeVariant), []string{leat, flink}},
+	{"aggregate-mapped", backlogOfVariant(windowsJob, mappedVariant), []string{leat, flink}},
 	{"stream-sessions", backlog(sessionsJob), []string{leat, kafkaStreams, flink}},
 	{"stream-join", backlog(joinJob), []string{leat, kafkaStreams}},
 	{"nexmark-q3", backlog("q3"), []string{leat, flink}},
@@ -96,6 +96,8 @@ type row struct {
 var rows = []row{
 	{"stream-filter", "Parse, filter and map", recordRate},
 	{"stream-windows", "New key, one-minute windows", recordRate},
+	{"aggregate-whole", "Ordered windows of whole events", recordRate},
+	{"aggregate-mapped", "Ordered windows of three fields", recordRate},
 	{"stream-join", "Join of two streams", recordRate},
 	{"stream-sessions", "Sessions", recordRate},
 	{"nexmark-q3", "Nexmark q3: local sellers", recordRate},

@@ -11,10 +11,12 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.atomic.LongAdder;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
+import org.apache.flink.api.common.functions.AggregateFunction;
 import org.apache.flink.api.common.serialization.DeserializationSchema;
 import org.apache.flink.api.common.typeinfo.TypeInformation;
 import org.apache.flink.api.common.typeinfo.Types;
 import org.apache.flink.api.java.tuple.Tuple2;
+import org.apache.flink.api.java.tuple.Tuple3;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.connector.base.DeliveryGuarantee;
 import org.apache.flink.connector.kafka.sink.KafkaSink;
@@ -22,6 +24,7 @@ import org.apache.flink.connector.kafka.source.KafkaSource;
 import org.apache.flink.connector.kafka.source.reader.deserializer.KafkaRecordDeserializationSchema;
 import org.apache.flink.core.execution.JobClient;
 import org.apache.flink.streaming.api.datastream.DataStream;
+import org.apache.flink.streaming.api.datastream.KeyedStream;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 import org.apache.flink.streaming.api.functions.windowing.WindowFunction;
 import org.apache.flink.streaming.api.windowing.assigners.*;
@@ -34,6 +37,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 public class FlinkJobs {
     private static final Duration GAP = Duration.ofSeconds(30);
     private static final TypeInformation<Tuple2<String, Long>> NUMBERS = Types.TUPLE(Types.STRING, Types.LONG);
+    private static final TypeInformation<Tuple3<Long, String, Long>> SUMMARIES = Types.TUPLE(Types.LONG, Types.STRING, Types.LONG);
     private static final TypeInformation<Tuple2<byte[], byte[]>> OUTPUT =
         Types.TUPLE(Types.PRIMITIVE_ARRAY(Types.BYTE), Types.PRIMITIVE_ARRAY(Types.BYTE));
     private static final LongAdder parsed = new LongAdder(), emitted = new LongAdder();
@@ -122,6 +126,8 @@ public class FlinkJobs {
             case "filter" -> events.filter(e -> !e.type.equals("view"))
                 .map(e -> Tuple2.of(e.user.getBytes(UTF_8), new Event.Summary(e.id, e.page, e.amount).toJson()), OUTPUT);
             case "windows" -> sum(events.map(e -> Tuple2.of(e.page, 1L), NUMBERS), TumblingEventTimeWindows.of(Duration.ofMinutes(1)), false);
+            case "windows-whole" -> count(events.keyBy(e -> e.page, Types.STRING));
+            case "windows-mapped" -> count(events.map(e -> Tuple3.of(e.id, e.page, e.amount), SUMMARIES).keyBy(s -> s.f1, Types.STRING));
             case "sessions" -> sum(events.map(e -> Tuple2.of(e.user, e.amount), NUMBERS), EventTimeSessionWindows.withGap(GAP), true);
             default -> throw new IllegalArgumentException("unknown job " + job);
         };
@@ -131,6 +137,23 @@ public class FlinkJobs {
             DataStream<Tuple2<String, Long>> numbers, WindowAssigner<Object, TimeWindow> windows, boolean sessions) {
         return numbers.keyBy(n -> n.f0, Types.STRING).window(windows)
             .reduce((a, b) -> Tuple2.of(a.f0, a.f1 + b.f1), new Encoder(sessions), OUTPUT);
+    }
+
+    /** Counts per minute. Unlike in sum, the values cross the shuffle as they are. */
+    private static <T> DataStream<Tuple2<byte[], byte[]>> count(KeyedStream<T, String> values) {
+        return values.window(TumblingEventTimeWindows.of(Duration.ofMinutes(1)))
+            .aggregate(new Counter<T>(), new Encoder(false), Types.LONG, OUTPUT);
+    }
+
+    /** Its result has no name, because Encoder takes the name from the window's key. */
+    private static class Counter<T> implements AggregateFunction<T, Long, Tuple2<String, Long>> {
+        public Long createAccumulator() { return 0L; }
+
+        public Long add(T value, Long count) { return count + 1; }
+
+        public Long merge(Long a, Long b) { return a + b; }
+
+        public Tuple2<String, Long> getResult(Long count) { return Tuple2.of("", count); }
     }
 
     private static class Parser<T> implements KafkaRecordDeserializationSchema<T> {
