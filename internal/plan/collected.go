@@ -2,6 +2,7 @@ package plan
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/leatlog/leat/internal/plan/varint"
 )
@@ -55,7 +56,10 @@ func AppendContents(dst []byte, r *Record) []byte {
 func ReadContents(in *varint.Reader, r *Record) {
 	*r = Record{Offset: r.Offset, Timestamp: in.Int(), Key: in.Field(), Value: in.Field(), Headers: r.Headers[:0]}
 	for in.More() {
-		r.Headers = append(r.Headers, Header{Key: string(in.Field()), Value: in.Field()})
+		n := len(r.Headers)
+		r.Headers = slices.Grow(r.Headers, 1)[:n+1]
+		in.TextInto(&r.Headers[n].Key)
+		r.Headers[n].Value = in.Field()
 	}
 }
 

@@ -171,6 +171,14 @@ type Context interface {
 	TimerFired(sources []int, turn Turn)
 }
 
+// CloneRecord returns a copy of a record that shares no memory with it.
+func CloneRecord(r Record) Record {
+	r.Key = slices.Clone(r.Key)
+	r.Value = slices.Clone(r.Value)
+	r.Headers = CloneHeaders(r.Headers)
+	return r
+}
+
 // CloneHeaders returns a copy of headers that shares no memory with them.
 func CloneHeaders(headers []Header) []Header {
 	headers = slices.Clone(headers)

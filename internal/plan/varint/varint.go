@@ -97,3 +97,11 @@ func (r *Reader) Field() []byte {
 	}
 	return nil
 }
+
+// TextInto reads a field into a string. It allocates only if the string has to change, which is rare for a name that
+// consecutive records share.
+func (r *Reader) TextInto(to *string) {
+	if text := r.Field(); string(text) != *to {
+		*to = string(text)
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -205,11 +204,9 @@ func (w *writer) drop(ctx context.Context, r plan.Record, to int64, cause error)
 // letter builds a record's dead letter. A redrive will pass it to the sink's operator, which appends it to the sink's
 // topic again.
 func (w *writer) letter(r plan.Record, cause error) plan.Record {
-	// Copy the data, because the dead-letter writer may retain it after an error.
-	r.Key = slices.Clone(r.Key)
-	r.Value = slices.Clone(r.Value)
+	r = plan.CloneRecord(r) // the dead-letter writer may retain the data after an error
 	own, redrives := plan.CutRedrives(r.Headers)
-	r.Headers = plan.CloneHeaders(own)
+	r.Headers = own
 	add := func(key string, value any) {
 		r.Headers = append(r.Headers, plan.Header{Key: key, Value: fmt.Append(nil, value)})
 	}

@@ -68,7 +68,7 @@ func (c *conflicts) replace(row string, r plan.Record, waits bool) {
 	}
 	hasRoom := wasListed || c.bytes < maxConflictBytes
 	if waits && hasRoom {
-		c.rows[row] = cloneRecord(r)
+		c.rows[row] = plan.CloneRecord(r)
 		c.bytes += size(r)
 	} else if waits {
 		c.unread = min(c.unread, r.Offset)

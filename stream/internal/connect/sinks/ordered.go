@@ -132,18 +132,10 @@ type repeat struct {
 // take copies the records that belong to the batch, and returns the others.
 func (r *repeat) take(records []plan.Record) []plan.Record {
 	for len(records) > 0 && records[0].Offset < r.until {
-		r.records = append(r.records, cloneRecord(records[0]))
+		r.records = append(r.records, plan.CloneRecord(records[0]))
 		records = records[1:]
 	}
 	return records
-}
-
-// cloneRecord returns a copy that outlives the fetch.
-func cloneRecord(r plan.Record) plan.Record {
-	r.Key = slices.Clone(r.Key)
-	r.Value = slices.Clone(r.Value)
-	r.Headers = plan.CloneHeaders(r.Headers)
-	return r
 }
 
 func (w *writer) withinLead(eventTime int64) bool {

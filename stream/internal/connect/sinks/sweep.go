@@ -117,7 +117,7 @@ func (w *writer) eachBatchFrom(ctx context.Context, p client.Partition, from int
 	var batch []plan.Record
 	size := 0
 	err := w.cfg.Client.ReadCommitted(ctx, p, from, client.LatestOffset, func(r *plan.Record) error {
-		batch = append(batch, cloneRecord(*r))
+		batch = append(batch, plan.CloneRecord(*r))
 		size += len(r.Key) + len(r.Value)
 		if len(batch) < maxBatch && size < sweepBatchBytes {
 			return nil

@@ -121,7 +121,7 @@ func (b *fetchBuffer) retainLast() {
 	if b.retained {
 		return
 	}
-	b.records = []plan.Record{cloneRecord(&b.records[0], nil)}
+	b.records = []plan.Record{plan.CloneRecord(b.records[0])}
 	b.retained = true
 	b.effort.steps++
 	b.effort.needsChunk = true
@@ -131,38 +131,4 @@ func (b *fetchBuffer) retainLast() {
 func recordsBefore(records []plan.Record, end int64) []plan.Record {
 	n := sort.Search(len(records), func(i int) bool { return records[i].Offset >= end })
 	return records[:n]
-}
-
-// payloadSize returns the number of bytes in a record's key, value and header values.
-func payloadSize(r *plan.Record) int {
-	size := len(r.Key) + len(r.Value)
-	for _, h := range r.Headers {
-		size += len(h.Value)
-	}
-	return size
-}
-
-// cloneRecord returns a deep copy of a record, with the whole payload in one allocation. It appends the headers to
-// the given empty slice.
-func cloneRecord(r *plan.Record, headers []plan.Header) plan.Record {
-	payload := make([]byte, 0, payloadSize(r))
-	cloneBytes := func(b []byte) []byte {
-		if b == nil {
-			return nil
-		}
-		start := len(payload)
-		payload = append(payload, b...)
-		return slices.Clip(payload[start:])
-	}
-	clone := *r
-	clone.Key = cloneBytes(r.Key)
-	clone.Value = cloneBytes(r.Value)
-	clone.Headers = nil
-	if len(r.Headers) > 0 {
-		clone.Headers = append(headers, r.Headers...)
-	}
-	for i, h := range r.Headers {
-		clone.Headers[i].Value = cloneBytes(h.Value)
-	}
-	return clone
 }

@@ -2,7 +2,6 @@ package task
 
 import (
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/watermark"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
@@ -174,7 +173,7 @@ func (in *sortingRepartitionInput) readAhead() (input, error) {
 		in.host.markDirty()
 		stamp := plan.StampOf(&in.buffer.records[0])
 		in.latestSorted = max(in.latestSorted, stamp.Time)
-		if err := in.sortNext(stamp, watermark.Input{}); err != nil {
+		if err := in.sortNext(stamp, restartClock{}); err != nil {
 			return nil, err
 		}
 	}

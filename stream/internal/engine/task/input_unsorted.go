@@ -118,7 +118,7 @@ func (in *sortingInput) save() checkpoint.Input {
 		saved.Unsorted.LastPromise = in.lastPromise
 	}
 	if oldest, ok := in.waiting.oldest(); ok {
-		saved.Unsorted.OldestTime = oldest.time
+		saved.Unsorted.OldestTime = oldest.clock.time
 	} else if in.isSample(in.position()) {
 		saved.Unsorted.OldestTime = in.sample.time
 	}
@@ -132,7 +132,7 @@ func (in *sortingInput) isSample(offset int64) bool {
 // timeAtPosition returns the time before the oldest unprocessed record.
 func (in *sortingInput) timeAtPosition() watermark.Input {
 	if oldest, ok := in.waiting.oldest(); ok {
-		return oldest.before
+		return oldest.clock.before
 	}
 	return in.time
 }
@@ -153,7 +153,7 @@ func (in *sortingInput) readAhead() (input, error) {
 			return nil, in.changedEventTimeError(stamp.Time)
 		}
 		in.host.markDirty()
-		if err := in.sortNext(stamp, in.time); err != nil {
+		if err := in.sortNext(stamp, restartClock{time: stamp.Time, before: in.time}); err != nil {
 			return nil, err
 		}
 		if in.hasOverdue() {

@@ -67,14 +67,24 @@ func (q *sortedQueue) appendUpcoming(keys [][]byte) [][]byte {
 	if q.waiting.isEmpty() {
 		return keys
 	}
-	e := q.waiting.earliest()
-	for range prefetchRecords {
-		if e == nil || e.isAnnounced || e.isBlock {
-			break
-		}
-		keys = append(keys, e.record[0].Key)
-		e.isAnnounced = true
-		e = e.next
+	return q.waiting.chains[0].appendUpcoming(keys)
+}
+
+// appendUpcoming appends the keys of the head and the records that follow it, unless the head has been announced.
+func (c *chain) appendUpcoming(keys [][]byte) [][]byte {
+	if c.next <= c.announced {
+		return keys
 	}
+	keys = append(keys, c.head.record[0].Key)
+	ahead := chain{packed: c.packed, next: c.next}
+	for n := 1; n < prefetchRecords && ahead.hasMore(); n++ {
+		if err := ahead.advance(); err != nil {
+			break // the sorter will report the error when it reaches this entry
+		}
+		if !ahead.head.isBlock {
+			keys = append(keys, ahead.head.record[0].Key)
+		}
+	}
+	c.announced = ahead.next
 	return keys
 }

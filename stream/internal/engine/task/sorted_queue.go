@@ -2,7 +2,6 @@ package task
 
 import (
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/watermark"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
@@ -86,16 +85,16 @@ func (q *sortedQueue) shouldRead(leastUnread int64) bool {
 }
 
 // sortNext moves the first unread record, which has the given stamp, into the sorter, unless it is overdue or already
-// processed. before is the partition's time before that record, which a checkpoint may need.
-func (q *sortedQueue) sortNext(stamp plan.Stamp, before watermark.Input) error {
+// processed. clock is what a checkpoint will need if that record is the oldest waiting one.
+func (q *sortedQueue) sortNext(stamp plan.Stamp, clock restartClock) error {
 	r := &q.unread.records[0]
 	key := checkpoint.SortKey{Turn: stamp.Turn, Offset: r.Offset}
 	switch {
 	case !q.hasReleased || key.Compare(&q.released) > 0:
-		e := newEntry(r, key, stamp.Origin, restartPoint{offset: r.Offset, time: stamp.Time, before: before})
+		e := entry{key: key, oldest: restartPoint{r.Offset, clock}, record: [1]plan.Record{*r}, origin: stamp.Origin}
 		e.isAnnounced = r.Offset < q.unread.announcedUntil
 		q.unread.skip(1)
-		return q.waiting.add(e)
+		return q.waiting.add(&e)
 	case q.isRecovering(): // the previous run has processed it
 		q.unread.skip(1)
 	default:

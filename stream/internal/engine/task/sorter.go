@@ -1,89 +1,38 @@
 package task
 
 import (
-	"container/heap"
 	"math"
 
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/watermark"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
 // sorter is a priority queue of records. It knows its earliest record (by turn), which runs next, and its oldest record
 // (by offset), whose offset gets committed. Records that don't fit into memory are spilled in blocks, see spill.go.
 //
-// Records mostly arrive in sorted batches, one writer at a time. So the sorter links consecutive entries into chains,
-// in which both keys and offsets ascend, and merges the chains. The times 10 20 30 15 25 form two chains, and only 10
-// and 15 are in the heaps. Adding to a chain takes one comparison, however many records wait.
+// Records mostly arrive in sorted batches, one writer at a time. So the sorter packs consecutive entries into chains,
+// in which the keys ascend, and merges the chains. The times 10 20 30 15 25 form two chains, and only 10 and 15 are
+// unpacked and in the heap. Adding to a chain takes one comparison and no allocation, however many records wait.
 //
 // After an error the sorter has lost records, and must be discarded.
 type sorter struct {
-	// byTurn and byOffset are heaps of each chain's first entry. The top of byTurn is never a block, because
-	// spillIfFull keeps the earlier half in memory, and removeEarliest loads any block that reaches the top.
-	byTurn   turnHeap
-	byOffset offsetHeap
-	// last is the entry that was pushed last, or nil if it has left the sorter.
-	last *entry
-	// count is the number of entries, and bytes the sum of their sizes.
-	count  int
+	// The head of the earliest chain is never a block, because spillIfFull keeps that head in memory, and
+	// removeEarliest loads any block that reaches the top.
+	chains chainHeap
+	// last is the chain that was extended last, or nil if it has left the sorter. lastKey is the key at its end.
+	last    *chain
+	lastKey checkpoint.SortKey
+	// bytes is the memory of all chains, including the parts of their buffers that are unused or already processed.
 	bytes  int
 	memory sortMemory
+	// scratch is the buffer that pack reuses.
+	scratch []byte
 }
 
-// entry is a copy of a record, or stands for a block of spilled entries.
-type entry struct {
-	// key is the record's sort key, or the least key in the block.
-	key checkpoint.SortKey
-	// oldest describes the record, or the block's record with the least offset.
-	oldest restartPoint
-	// record is an array so that it can be passed on as a batch without an allocation.
-	record [1]plan.Record
-	// header saves an allocation for a record with one header, which is usually a repartition topic's stamp.
-	header [1]plan.Header
-	origin plan.Origin
-	// isAnnounced is set once the prefetcher has seen the record.
-	isAnnounced bool
+func (s *sorter) isEmpty() bool { return len(s.chains) == 0 }
 
-	isBlock bool
-	blockID int64 // from Spill.Put
-
-	size        int    // approximate bytes of memory
-	offsetIndex int    // in sorter.byOffset, for the first entry of a chain
-	next        *entry // in the chain, or nil
-}
-
-// restartPoint is what a checkpoint needs to know about the oldest waiting record.
-type restartPoint struct {
-	offset int64
-	// time is the time of the record's turn, and before is the partition's time before the record. Only [sortingInput]
-	// uses them.
-	time   int64
-	before watermark.Input
-}
-
-// entryOverhead is roughly the memory that an entry needs apart from its payload and path.
-const entryOverhead = 304
-
-func newEntry(r *plan.Record, key checkpoint.SortKey, origin plan.Origin, oldest restartPoint) *entry {
-	e := &entry{
-		key:    key,
-		oldest: oldest,
-		origin: origin,
-		size:   payloadSize(r) + len(key.Turn.Path) + entryOverhead,
-	}
-	e.record[0] = cloneRecord(r, e.header[:0])
-	return e
-}
-
-// canFollow reports whether e can come after another entry in a chain.
-func (e *entry) canFollow(previous *entry) bool {
-	return e.oldest.offset > previous.oldest.offset && e.key.Compare(&previous.key) > 0
-}
-
-func (s *sorter) isEmpty() bool { return len(s.byTurn) == 0 }
-
-// earliest returns the record with the least key. The sorter must not be empty.
-func (s *sorter) earliest() *entry { return s.byTurn[0] }
+// earliest returns the record with the least key. The sorter must not be empty. The entry and its bytes are valid only
+// until the next call of add or removeEarliest, which may reuse their memory.
+func (s *sorter) earliest() *entry { return &s.chains[0].head }
 
 // earliestTime returns the time of the earliest record, or math.MaxInt64 if the sorter is empty.
 func (s *sorter) earliestTime() int64 {
@@ -98,87 +47,85 @@ func (s *sorter) oldest() (*restartPoint, bool) {
 	if s.isEmpty() {
 		return nil, false
 	}
-	return &s.byOffset[0].oldest, true
+	return s.chains[0].oldestInSubtree, true
 }
 
+// add copies a record's entry into the sorter. Records must be added in offset order.
 func (s *sorter) add(e *entry) error {
-	s.push(e)
+	if err := s.push(e); err != nil {
+		return err
+	}
 	return s.spillIfFull()
 }
 
 func (s *sorter) removeEarliest() error {
-	s.pop()
+	if err := s.pop(); err != nil {
+		return err
+	}
 	for !s.isEmpty() && s.earliest().isBlock {
-		if err := s.loadBlock(s.pop()); err != nil {
+		if err := s.loadEarliest(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *sorter) push(e *entry) {
-	if s.last != nil && e.canFollow(s.last) {
-		s.last.next = e
-	} else {
-		heap.Push(&s.byTurn, e)
-		heap.Push(&s.byOffset, e)
+// push appends an entry to the last chain, or begins a new chain with it. e.oldest must not be older than that of the
+// previous entry.
+//
+// A new chain gets the smallest buffer that fits, because disordered input forms many short chains. Each time that
+// sorted input fills a buffer, the next one is twice as large, up to the size of a block.
+func (s *sorter) push(e *entry) error {
+	packed := s.pack(e)
+	room := roomFor(packed)
+	ascends := s.last != nil && e.key.Compare(&s.lastKey) > 0
+	s.lastKey = e.key
+	if ascends && len(s.last.packed)+room <= cap(s.last.packed) {
+		s.last.extend(packed, e.isAnnounced)
+		return nil
 	}
-	s.last = e
-	s.count++
-	s.bytes += e.size
+	if ascends {
+		room = max(room, min(2*cap(s.last.packed), s.memory.blockBytes()))
+	}
+	s.last = newChain(room)
+	s.last.extend(packed, e.isAnnounced)
+	return s.insert(s.last)
 }
 
-func (s *sorter) pop() *entry {
-	e := s.earliest()
-	if next := e.next; next != nil {
-		e.next = nil
-		next.offsetIndex = e.offsetIndex
-		s.byTurn[0] = next
-		s.byOffset[next.offsetIndex] = next
-		heap.Fix(&s.byTurn, 0)
-		heap.Fix(&s.byOffset, next.offsetIndex)
-	} else {
-		heap.Pop(&s.byTurn)
-		heap.Remove(&s.byOffset, e.offsetIndex)
+// pack returns an entry's packed form, which is valid until the next call.
+func (s *sorter) pack(e *entry) []byte {
+	packed := e.pack(s.scratch[:0])
+	if len(packed) <= s.memory.blockBytes() { // don't keep the memory of a huge record
+		s.scratch = packed
 	}
-	if e == s.last {
+	return packed
+}
+
+// insert adds a new chain, which must have an entry.
+func (s *sorter) insert(c *chain) error {
+	if err := c.advance(); err != nil {
+		return err
+	}
+	s.chains.push(c)
+	s.bytes += c.size()
+	return nil
+}
+
+// pop removes the earliest entry.
+func (s *sorter) pop() error {
+	c := s.chains[0]
+	if c.hasMore() {
+		if err := c.advance(); err != nil {
+			return err
+		}
+		s.chains.siftDown(0)
+		return nil
+	}
+	s.chains.removeTop()
+	s.bytes -= c.size()
+	if c == s.last {
 		s.last = nil
 	}
-	s.count--
-	s.bytes -= e.size
-	return e
-}
-
-// turnHeap and offsetHeap implement heap.Interface.
-type (
-	turnHeap   []*entry
-	offsetHeap []*entry
-)
-
-func (h turnHeap) Len() int           { return len(h) }
-func (h turnHeap) Less(i, j int) bool { return h[i].key.Compare(&h[j].key) < 0 }
-func (h turnHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *turnHeap) Push(e any)        { *h = append(*h, e.(*entry)) }
-
-func (h *turnHeap) Pop() any {
-	last := len(*h) - 1
-	e := (*h)[last]
-	(*h)[last] = nil
-	*h = (*h)[:last]
-	return e
-}
-
-func (h offsetHeap) Len() int           { return len(h) }
-func (h offsetHeap) Less(i, j int) bool { return h[i].oldest.offset < h[j].oldest.offset }
-func (h *offsetHeap) Pop() any          { return (*turnHeap)(h).Pop() }
-
-func (h offsetHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].offsetIndex = i
-	h[j].offsetIndex = j
-}
-
-func (h *offsetHeap) Push(e any) {
-	e.(*entry).offsetIndex = len(*h)
-	*h = append(*h, e.(*entry))
+	c.release()
+	return nil
 }

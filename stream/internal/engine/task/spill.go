@@ -1,16 +1,20 @@
 package task
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/leatlog/leat/internal/plan/varint"
 )
 
 // If one upstream task is far ahead of another, more records wait in a sorter than fit into memory.
 //
-// A full sorter cuts the later half of its entries into blocks and writes them to a [Spill]. Each block stays in the
-// sorter as a single entry, and is read back when that entry becomes the earliest. Entries for blocks can be spilled
-// like any others, so memory is bounded however long the backlog is.
+// A full sorter merges its chains, cuts the later entries into blocks, and writes those to a [Spill]. A block is simply
+// the buffer of a chain. It stays in the sorter as a single entry, and is read back when that entry becomes the earliest.
+// Entries for blocks can be spilled like any others, so memory is bounded however long the backlog is.
+//
+// Chains are merged first because they may be too short to be worth a write, or mostly processed. In those cases, merging
+// alone can free enough memory, and nothing is written.
 //
 // If the writers are merely apart in time, each record is spilled once. If many blocks cover the same time, they don't
 // all fit when they are read back. The sorter then spills their records again, in blocks that each cover less time. So
@@ -63,81 +67,97 @@ type sortMemory struct {
 }
 
 const (
-	// maxBlockBytes limits the memory that a block's entries need. Larger blocks would not be faster.
-	maxBlockBytes = 256 << 10
+	// maxBlockBytes is a little less than a buffer's size, so that the entry that exceeds it usually fits too. Larger
+	// blocks would not be faster.
+	maxBlockBytes = 60 << 10
 	// minBlockEntries makes sure that each block reduces the number of entries.
 	minBlockEntries = 2
 )
 
-// spillIfFull spills the later half of the entries if the sorter exceeds its limit.
+// blockBytes returns the size at which a block is complete, and at which chains stop growing.
+func (m sortMemory) blockBytes() int {
+	if m.limit == 0 {
+		return maxBlockBytes
+	}
+	return min(m.limit/8, maxBlockBytes)
+}
+
+// spillIfFull merges all chains if the sorter exceeds its limit. It keeps the earliest entries in half of its memory,
+// and spills the rest.
 func (s *sorter) spillIfFull() error {
-	isFull := s.memory.limit > 0 && s.bytes > s.memory.limit
-	half := s.count / 2
-	if !isFull || half < minBlockEntries {
+	if s.memory.limit == 0 || s.bytes <= s.memory.limit {
 		return nil
 	}
-	entries := make([]*entry, s.count)
-	for i := range entries {
-		entries[i] = s.pop()
-	}
-
-	// Reinsert the remaining entries in offset order, so that they form long chains again.
-	slices.SortFunc(entries[:half], func(a, b *entry) int { return cmp.Compare(a.oldest.offset, b.oldest.offset) })
-	for _, e := range entries[:half] {
-		s.push(e)
-	}
-	var encoder blockEncoder
-	for later := entries[half:]; len(later) > 0; {
-		n := s.blockLength(later)
-		id, err := s.memory.spill.Put(encoder.encode(later[:n]))
-		if err != nil {
-			return fmt.Errorf("the records waiting to be sorted don't fit in memory, and writing them to disk failed: %w", err)
+	full := *s
+	*s = sorter{memory: full.memory}
+	block := make([]byte, 0, 2*s.memory.blockBytes())
+	for !full.isEmpty() {
+		var err error
+		if s.bytes <= s.memory.limit/2 || full.hasOneEntry() {
+			err = s.keepEarliestOf(&full)
+		} else {
+			err = s.spillEarliestOf(&full, block)
 		}
-		s.push(newBlockEntry(id, later[:n]))
-		later = later[n:]
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-// blockLength returns how many of the entries go into the next block.
-func (s *sorter) blockLength(entries []*entry) int {
-	room := min(s.memory.limit/8, maxBlockBytes)
-	for n, e := range entries {
-		canCut := n >= minBlockEntries && len(entries)-n >= minBlockEntries
-		if room <= 0 && canCut {
-			return n
-		}
-		room -= e.size
-	}
-	return len(entries)
+func (s *sorter) hasOneEntry() bool { return len(s.chains) == 1 && !s.chains[0].hasMore() }
+
+// earliestWithOldest returns the earliest entry, after giving it the restart point of the sorter's oldest record.
+//
+// Merging mixes the offsets, but a chain's head has to speak for the whole chain. If the records leave in the offset
+// order 8 7 9, they get the restart points 7 7 9. That is right for as long as each of them waits, because 8 leaves
+// before 7.
+func (s *sorter) earliestWithOldest() *entry {
+	top := s.chains[0]
+	top.head.oldest = *top.oldestInSubtree
+	return &top.head
 }
 
-// newBlockEntry returns the entry that stands for a block of sorted entries.
-func newBlockEntry(id int64, entries []*entry) *entry {
-	first := entries[0]
-	block := &entry{
-		key:     first.key,
-		oldest:  first.oldest,
-		isBlock: true,
-		blockID: id,
-		size:    len(first.key.Turn.Path) + entryOverhead,
+// keepEarliestOf moves another sorter's earliest entry to s.
+func (s *sorter) keepEarliestOf(full *sorter) error {
+	if err := s.push(full.earliestWithOldest()); err != nil {
+		return err
 	}
-	for _, e := range entries {
-		if e.oldest.offset < block.oldest.offset {
-			block.oldest = e.oldest
-		}
-	}
-	return block
+	return full.pop()
 }
 
-// loadBlock reads a block's entries back into the sorter.
-func (s *sorter) loadBlock(block *entry) error {
-	data, err := s.memory.spill.Take(block.blockID)
-	if err == nil {
-		err = decodeBlock(data, s.push)
+// spillEarliestOf moves another sorter's earliest entries to a block, and adds an entry for that block to s. block is
+// an empty scratch buffer.
+func (s *sorter) spillEarliestOf(full *sorter, block []byte) error {
+	first := full.earliestWithOldest()
+	standIn := entry{key: first.key, oldest: first.oldest, isBlock: true}
+	for n := 0; !full.isEmpty() && (n < minBlockEntries || len(block) < s.memory.blockBytes()); n++ {
+		block = varint.AppendField(block, s.pack(full.earliestWithOldest()))
+		if err := full.pop(); err != nil {
+			return err
+		}
 	}
+	id, err := s.memory.spill.Put(block)
+	if err != nil {
+		return fmt.Errorf("the records waiting to be sorted don't fit in memory, and writing them to disk failed: %w", err)
+	}
+	standIn.blockID = id
+	return s.push(&standIn)
+}
+
+// loadEarliest replaces the earliest entry, which stands for a block, with that block as a chain.
+func (s *sorter) loadEarliest() error {
+	block, err := s.memory.spill.Take(s.earliest().blockID)
 	if err != nil {
 		return fmt.Errorf("read spilled records from disk: %w", err)
+	}
+	if err := s.pop(); err != nil {
+		return err
+	}
+	c := newChain(len(block))
+	c.packed = append(c.packed, block...)
+	if err := s.insert(c); err != nil {
+		return err
 	}
 	return s.spillIfFull()
 }

@@ -68,8 +68,8 @@ var inputMutants = []mutant{
 		caughtBy: programs{},
 		edits: []edit{{
 			file: "stream/internal/engine/task/spill.go",
-			old:  "e.oldest.offset < block.oldest.offset",
-			new:  "$old && !$bug",
+			old:  "top.head.oldest = *top.oldestInSubtree",
+			new:  "if !$bug { $old }",
 		}},
 	},
 	{
@@ -78,19 +78,19 @@ var inputMutants = []mutant{
 		caughtBy: programs{},
 		edits: []edit{{
 			file: "stream/internal/engine/task/sorter.go",
-			old:  "e.key.Compare(&previous.key)",
-			new:  "compareKeys(&e.key, &previous.key)",
+			old:  "e.key.Compare(&s.lastKey)",
+			new:  "compareKeys(&e.key, &s.lastKey)",
 		}, {
-			file: "stream/internal/engine/task/sorter.go",
-			old:  "h[i].key.Compare(&h[j].key)",
-			new:  "compareKeys(&h[i].key, &h[j].key)",
+			file: "stream/internal/engine/task/sorter_chain.go",
+			old:  "h[i].head.key.Compare(&h[j].head.key)",
+			new:  "compareKeys(&h[i].head.key, &h[j].head.key)",
 		}, {
 			file: "stream/internal/engine/task/sorted_queue.go",
 			old:  "key.Compare(&q.released)",
 			new:  "compareKeys(&key, &q.released)",
 		}, {
 			file: "stream/internal/engine/task/sorter.go",
-			old:  "func newEntry(",
+			old:  "func (s *sorter) isEmpty(",
 			new: `
 				func compareKeys(a, b *checkpoint.SortKey) int {
 					if $bug { a = new(*a); a.Turn.Path = b.Turn.Path }
