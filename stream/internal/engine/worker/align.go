@@ -21,8 +21,8 @@ import (
 // Alignment is purely an optimization, and no result depends on it. It ignores tasks in other processes, which would
 // require feedback through the cluster.
 type Alignment struct {
-	// Lead is how many records a sub-topology's tasks may run ahead in total. It should cover at least 100 ms of
-	// processing, or workers will end up waiting for each other's commits.
+	// Lead is how many records a sub-topology's tasks may run ahead in total, of each other or of their commits.
+	// It should cover at least 100 ms of processing, or workers will end up waiting for each other's commits.
 	Lead int
 
 	mu    sync.Mutex
@@ -75,13 +75,17 @@ type aligned struct {
 	// processed half of its share of Alignment.Lead. records is the record count at the latest sample.
 	times   [2]int64
 	records uint64
+	// committedRecords is the record count at the last commit.
+	committedRecords uint64
 }
+
+func sortsRepartition(s plan.Source) bool { return s.Internal && s.Ordered }
 
 // feedsSorter reports whether an ordered operator reads a repartition topic that a sub-topology writes.
 func feedsSorter(p *plan.Physical, sub *plan.SubTopology) bool {
 	return slices.ContainsFunc(p.SubTopologies, func(reader plan.SubTopology) bool {
 		return slices.ContainsFunc(reader.Sources, func(source plan.Source) bool {
-			return source.Internal && source.Ordered && slices.ContainsFunc(sub.Sinks, func(sink plan.Sink) bool { return sink.Internal && sink.Name == source.Name })
+			return sortsRepartition(source) && slices.ContainsFunc(sub.Sinks, func(sink plan.Sink) bool { return sink.Internal && sink.Name == source.Name })
 		})
 	})
 }
@@ -119,9 +123,19 @@ func (t *Task) noteWork() {
 		return
 	}
 	t.workedAt = t.worker.cfg.Now()
-	half := t.worker.cfg.Alignment.Lead / 2 / int(t.Operators.Tasks())
-	if records := t.Operators.Records(); records-t.records >= uint64(half) {
+	if records := t.Operators.Records(); records-t.records >= t.halfLead() {
 		t.times = [2]int64{t.times[1], t.Operators.StreamTime()}
 		t.records = records
 	}
+}
+
+// halfLead returns half of the task's share of Alignment.Lead.
+func (t *Task) halfLead() uint64 {
+	return uint64(t.worker.cfg.Alignment.Lead / 2 / int(t.Operators.Tasks()))
+}
+
+// holdsUpSorters reports whether the task has written too many records that the sorters downstream can't use yet. They
+// see its records and its watermark only after a commit, and must meanwhile keep all that the other writers commit.
+func (t *Task) holdsUpSorters() bool {
+	return t.aligns && t.Running() && t.Operators.Records()-t.committedRecords >= t.halfLead()
 }

@@ -92,6 +92,7 @@ func (w *Worker) commit(ctx context.Context) error {
 	w.slow = nil
 	w.cfg.Observer.Committed(dirty, offsets, w.cfg.Now().Sub(begin))
 	for _, t := range dirty {
+		t.committedRecords = t.Operators.Records()
 		t.sendReplies()
 		t.releasePreviousStores()
 	}

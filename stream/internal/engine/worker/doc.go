@@ -24,7 +24,8 @@
 //
 //	opening     A job looks up the committed offsets, then the changelogs' end offsets, and opens the stores.
 //	restoring   The stores read their changelogs up to those end offsets.
-//	running     The task processes records in time slices. A time slice ends after 4,096 records, or when a commit is due.
+//	running     The task processes records in time slices. A time slice ends when a commit is due, or after 4,096
+//	            records. A task that sorts a repartition topic gets through twice as many, to keep up with its writers.
 //
 // Offsets and state must come from the same commit, even if the task's previous owner is still running. The offset
 // lookup blocks while that owner has offsets pending in a transaction, and the group rejects any offsets it sends

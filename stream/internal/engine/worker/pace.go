@@ -33,6 +33,7 @@ import (
 //
 //   - Ten intervals or a quarter of the transaction timeout have passed.
 //   - Uncommitted store writes have used up their memory budget.
+//   - A task has written so many records for a sorter that they would crowd its memory, see [Task.holdsUpSorters].
 //   - It hasn't processed anything recently, so its backlog may be waiting for this commit.
 //   - A command's sender is waiting, or a task is recovering from a failure.
 //
@@ -95,7 +96,7 @@ func (w *Worker) mayPostpone() bool {
 			uncommitted += s.UncommittedBytes()
 		}
 	})
-	return uncommitted < w.cfg.UncommittedBytes
+	return uncommitted < w.cfg.UncommittedBytes && !slices.ContainsFunc(w.tasks, (*Task).holdsUpSorters)
 }
 
 // idleCommit returns when the worker will commit if it stays idle.

@@ -19,8 +19,14 @@ import (
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 )
 
-// taskBudget is the number of records in one time slice.
-const taskBudget = 4096
+const (
+	// taskBudget is the number of steps in one time slice. Processing a record is one step.
+	taskBudget = 4096
+	// sortingBudget replaces taskBudget if a task sorts a repartition topic. Sorting a record is a step too, so with equal
+	// budgets the task would be half as fast as its writers. With this one it is twice as fast, and can catch up
+	// whenever their commits have released a burst of records.
+	sortingBudget = 4 * taskBudget
+)
 
 // defaultCorrectionRows is small enough that corrections delay a task's input by only about a millisecond at a time.
 const defaultCorrectionRows = 1024
@@ -120,7 +126,15 @@ func (t *Task) releaseChunks() {
 	}
 }
 
-// process runs at most taskBudget records, or up to the end of a large chunk.
+// sliceBudget returns the number of steps in the task's time slices.
+func (t *Task) sliceBudget() int {
+	if slices.ContainsFunc(t.Sub.Sources, sortsRepartition) {
+		return sortingBudget
+	}
+	return taskBudget
+}
+
+// process runs at most sliceBudget steps, or up to the end of a large chunk.
 func (t *Task) process() (worked bool, err error) {
 	if worked, err = t.advanceCalls(); err != nil {
 		return worked, err
@@ -134,13 +148,13 @@ func (t *Task) process() (worked bool, err error) {
 			return true, err
 		}
 	}
-	for done := 0; done < taskBudget && !t.pauses; {
+	for left := t.sliceBudget(); left > 0 && !t.pauses; {
 		for i := range t.feeds {
 			if err := t.fill(i); err != nil {
 				return worked, err
 			}
 		}
-		budget := taskBudget - done
+		budget := left
 		if slices.ContainsFunc(t.feeds, isLarge) {
 			budget = math.MaxInt32
 		}
@@ -152,7 +166,7 @@ func (t *Task) process() (worked bool, err error) {
 		if err != nil || n == 0 {
 			return worked, err
 		}
-		done += n
+		left -= n
 		worked = true
 		t.noteWork()
 		if t.worker.yield.Load() {
