@@ -128,6 +128,20 @@ func TestLibrariesStayInTheirPackage(t *testing.T) {
 	}
 }
 
+// The JSON fast path parses untrusted input. See docs/contributing/decisions/json.md.
+func TestJSONFastPathUsesUnsafeInOneSmallFile(t *testing.T) {
+	t.Chdir(repositoryRoot)
+	const allowed, maxLines = "topology/internal/jsonplan/place.go", 80
+	if lines := strings.Count(readText(t, allowed), "\n"); lines > maxLines {
+		t.Errorf("%s has %d lines, want at most %d", allowed, lines, maxLines)
+	}
+	for _, f := range sourceFiles(t) {
+		if f.pkg == path.Dir(allowed) && f.name != allowed && slices.Contains(imports(f), "unsafe") {
+			t.Errorf("%s imports unsafe, which only %s may", f.name, allowed)
+		}
+	}
+}
+
 func TestOtherPackagesAreInternal(t *testing.T) {
 	t.Chdir(repositoryRoot)
 	for _, f := range sourceFiles(t) {

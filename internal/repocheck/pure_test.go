@@ -13,7 +13,7 @@ var purePackages = packages{
 	// The DSL and its operators.
 	"topology", "topology/rollup", "topology/serde", "topology/sink", "topology/sketch", "topology/source",
 	"topology/internal/graph", "topology/internal/jsonplan", "topology/internal/operator/...", "topology/internal/pass",
-	"topology/internal/run/...", "internal/plan/...",
+	"topology/internal/run/...", "topology/internal/stringblock", "internal/plan/...",
 
 	// The engine, and the decisions about an app's changes and health.
 	"stream/internal/engine/...", "stream/internal/entity/deep", "stream/internal/topics/keys", "stream/report",

@@ -24,6 +24,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+
+	"github.com/leatlog/leat/topology/internal/stringblock"
 )
 
 // Serde encodes and decodes values of one type. Implementations must be safe for concurrent use.
@@ -68,6 +70,12 @@ type stringSerde struct{}
 func (stringSerde) Append(dst []byte, v string) ([]byte, error) { return append(dst, v...), nil }
 func (stringSerde) Decode(src []byte) (string, error)           { return string(src), nil }
 func (stringSerde) Name() string                                { return "string" }
+
+// DecodeInto is a Decode that takes the string from the caller's allocator.
+func (stringSerde) DecodeInto(to *string, src []byte, allocator *stringblock.Allocator) error {
+	*to = allocator.Copy(src)
+	return nil
+}
 
 type bytesSerde struct{}
 

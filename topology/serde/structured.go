@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/leatlog/leat/topology/internal/jsonplan"
+	"github.com/leatlog/leat/topology/internal/stringblock"
 )
 
 // JSON returns a serde that encodes T with encoding/json. Ordinary structs take a fast path that produces the same
@@ -88,8 +89,8 @@ func (f *jsonFormat) append(dst []byte, pointer any) ([]byte, error) {
 }
 
 // decode decodes src into the zero value that pointer refers to. On error, the value is left zero.
-func (f *jsonFormat) decode(src []byte, pointer any, newString func([]byte) string) error {
-	if f.plan.Decode(src, pointer, newString) {
+func (f *jsonFormat) decode(src []byte, pointer any, allocator *stringblock.Allocator) error {
+	if f.plan.Decode(src, pointer, allocator) {
 		return nil
 	}
 	value := reflect.ValueOf(pointer).Elem()
@@ -137,27 +138,22 @@ func (s *jsonSerde[T]) Append(dst []byte, v T) ([]byte, error) {
 
 func (s *jsonSerde[T]) Decode(src []byte) (T, error) {
 	pointer := s.spare.Get().(*T)
-	err := (*jsonFormat)(s).decode(src, pointer, allocateString)
+	err := (*jsonFormat)(s).decode(src, pointer, nil)
 	v := *pointer
 	(*jsonFormat)(s).recycle(pointer)
 	return v, err
 }
 
-func allocateString(text []byte) string { return string(text) }
-
-// Decoder returns a Decode function that allocates less, but is not safe for concurrent use. newString must return a
-// copy of its argument.
-func (s *jsonSerde[T]) Decoder(newString func([]byte) string) func([]byte) (T, error) {
-	var scratch *T
-	return func(src []byte) (T, error) {
-		if scratch == nil || s.plan.Delegates() { // don't reuse the value if an unmarshal method might keep a pointer to it
-			scratch = new(T)
-		}
-		var zero T
-		*scratch = zero
-		err := (*jsonFormat)(s).decode(src, scratch, newString)
-		return *scratch, err
+// DecodeInto is a Decode that allocates less. It overwrites *to, and takes strings from the caller's allocator.
+func (s *jsonSerde[T]) DecodeInto(to *T, src []byte, allocator *stringblock.Allocator) error {
+	if !s.plan.Delegates() {
+		*to = *new(T)
+		return (*jsonFormat)(s).decode(src, to, allocator)
 	}
+	own := new(T) // the caller reuses *to, but an unmarshal method might keep a pointer into the value
+	err := (*jsonFormat)(s).decode(src, own, allocator)
+	*to = *own
+	return err
 }
 
 // Message is a pointer to a generated protobuf message.

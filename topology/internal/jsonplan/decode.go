@@ -1,35 +1,42 @@
 package jsonplan
 
 import (
-	"bytes"
 	jsonv2 "encoding/json/v2"
-	"math"
 	"math/big"
 	"reflect"
 	"strconv"
 	"time"
+
+	"github.com/leatlog/leat/topology/internal/stringblock"
 )
 
 // Decode decodes src into *pointer, which must be a zero value of the plan's type. If the plan gives up, Decode returns
-// false, and the caller must discard the value. newString returns a copy of its argument, and lets the caller decide
-// where strings are allocated.
-func (p *Plan) Decode(src []byte, pointer any, newString func([]byte) string) bool {
+// false, and the caller must discard the value. The value shares no memory with src. Its strings come from
+// allocator, which may be nil.
+func (p *Plan) Decode(src []byte, pointer any, allocator *stringblock.Allocator) bool {
 	if p == nil {
 		return false
 	}
-	d := decoder{scanner: scanner{src: src}, options: p.options, newString: newString}
-	return d.value(p.root, reflect.ValueOf(pointer).Elem()) && d.atEnd()
+	to := reflect.ValueOf(pointer).Elem()
+	if to.Type() != p.root.goType {
+		panic("jsonplan: the value doesn't have the plan's type") // storing through a place would corrupt it
+	}
+	d := decoder{scanner: scanner{src: src}, options: p.options, allocator: allocator}
+	return d.value(p.root, to) && d.atEnd()
 }
 
 // decoder decodes one document. Its methods return false to give up.
 type decoder struct {
 	scanner
 	options   jsonv2.Options
-	newString func([]byte) string
+	allocator *stringblock.Allocator
 	validated bool // whether the whole document is known to be valid JSON
 }
 
 func (d *decoder) value(n *node, to reflect.Value) bool {
+	if n.isScalar() {
+		return d.scalar(placeOf(n, to))
+	}
 	first := d.peek()
 	switch n.kind {
 	case delegated:
@@ -43,31 +50,11 @@ func (d *decoder) value(n *node, to reflect.Value) bool {
 		return d.accept("null") // null leaves the value unchanged
 	}
 	switch n.kind {
-	case boolKind:
-		to.SetBool(first == 't')
-		return d.accept("true") || d.accept("false")
-	case intKind:
-		negative := d.accept("-")
-		magnitude, ok := d.unsigned()
-		number := int64(magnitude)
-		if negative {
-			number = -number
-		}
-		to.SetInt(number)
-		return ok && magnitude <= math.MaxInt64 && !to.OverflowInt(number)
-	case uintKind:
-		number, ok := d.unsigned()
-		to.SetUint(number)
-		return ok && !to.OverflowUint(number)
 	case floatKind:
 		text, ok := d.number()
-		number, err := strconv.ParseFloat(string(text), to.Type().Bits())
+		number, err := strconv.ParseFloat(string(text), n.goType.Bits())
 		to.SetFloat(number)
 		return ok && err == nil
-	case stringKind:
-		text, ok := d.text()
-		to.SetString(d.newString(text))
-		return ok
 	case timeKind:
 		text, ok := d.text()
 		return ok && to.Addr().Interface().(*time.Time).UnmarshalText(text) == nil
@@ -83,6 +70,30 @@ func (d *decoder) value(n *node, to reflect.Value) bool {
 		return d.mapValue(n, to)
 	default:
 		return d.structValue(n, to)
+	}
+}
+
+// scalar decodes a bool, an integer or a string.
+func (d *decoder) scalar(to place) bool {
+	first := d.peek()
+	switch {
+	case first == 'n':
+		return d.accept("null")
+	case to.kind == stringKind:
+		text, ok := d.text()
+		to.setString(d.allocator.Copy(text))
+		return ok
+	case to.kind == boolKind:
+		to.setBool(first == 't')
+		return d.accept("true") || d.accept("false")
+	case to.kind == intKind && d.accept("-"):
+		magnitude, ok := d.unsigned()
+		to.setInteger(-magnitude)
+		return ok && magnitude <= to.largest+1
+	default:
+		number, ok := d.unsigned()
+		to.setInteger(number)
+		return ok && number <= to.largest
 	}
 }
 
@@ -111,45 +122,41 @@ func (d *decoder) mapValue(n *node, to reflect.Value) bool {
 		if !ok || !d.value(n.element, element) {
 			return false
 		}
-		key.SetString(d.newString(name))
+		key.SetString(d.allocator.Copy(name))
 		to.SetMapIndex(key, element)
 		return true
 	})
 }
 
+// structValue is where the decoder spends most of its time, so it repeats the loop of [scanner.list] to save a call for
+// each member.
 func (d *decoder) structValue(n *node, to reflect.Value) bool {
-	expected := 0
-	fields := members{of: to}
-	return d.list('{', '}', func() bool {
-		f, ok := d.field(n, expected)
+	whole := placeOf(n, to)
+	expected := n.fields
+	ok := d.open('{')
+	for more := d.peek() != '}'; ok && more; more = d.delimiter(',') {
+		// Members usually arrive in declaration order. Their names then need neither parsing nor a lookup.
+		d.peek()
+		var f *field
+		if len(expected) > 0 && d.accept(expected[0].label) {
+			f = expected[0]
+		} else if name, isValid := d.memberName(); isValid {
+			f = n.fieldNamed(name)
+		} else {
+			return false
+		}
 		if f == nil {
-			return ok && d.skip()
+			ok = d.skip()
+			continue
 		}
-		expected = f.position + 1
-		return d.value(f.node, fields.get(f))
-	})
-}
-
-// field reads a member's name and returns its field, or nil if the struct has no such field. Members usually arrive in
-// declaration order, so it first tries the field at the expected position.
-func (d *decoder) field(n *node, expected int) (f *field, ok bool) {
-	d.peek()
-	if expected < len(n.fields) && d.accept(n.fields[expected].label) {
-		return n.fields[expected], true
-	}
-	name, ok := d.memberName()
-	if !ok {
-		return nil, false
-	}
-	if f, found := n.byName[string(name)]; found {
-		return f, true
-	}
-	for _, f := range n.byPriority {
-		if bytes.EqualFold(f.name, name) {
-			return f, true
+		expected = n.fields[f.position+1:]
+		if f.node.isScalar() {
+			ok = d.scalar(whole.field(f))
+		} else {
+			ok = d.value(f.node, to.FieldByIndex(f.index))
 		}
 	}
-	return nil, true
+	return ok && d.close('}')
 }
 
 // delegate passes the next value to encoding/json.

@@ -179,9 +179,8 @@ func (e *encoder) mapValue(n *node, v reflect.Value) bool {
 
 func (e *encoder) structValue(n *node, v reflect.Value) bool {
 	e.open('{')
-	fields := members{of: v}
 	for _, f := range n.fields {
-		member := fields.get(f)
+		member := v.FieldByIndex(f.index)
 		if f.omitEmpty && isEmpty(member) {
 			continue
 		}

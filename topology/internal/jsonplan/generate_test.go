@@ -90,14 +90,15 @@ const eventJSON = `{"id":"7f9c2ba4-e88f-4d1a-9b3c-5a6e7d8c9f01","user":"user-482
 var (
 	declaredTypes = []reflect.Type{reflect.TypeFor[event](), reflect.TypeFor[tree](), reflect.TypeFor[odd](), reflect.TypeFor[struct{}]()}
 	leafValues    = []any{
-		"", 0, label(""), shout(""), int8(0), uint8(0), uint16(0), int32(0), uint64(0), uintptr(0), 0.0, float32(0), false,
+		"", 0, label(""), shout(""), int8(0), uint8(0), int16(0), uint16(0), int32(0), uint32(0), uint64(0), uintptr(0), 0.0, float32(0), false,
 		time.Time{}, time.Second, big.Int{}, netip.Addr{}, json.Number(""), json.RawMessage{}, []any{}, zeroer(0), nested{}, 0i,
 		big.Rat{}, new(big.Rat),
 	}
 	// oddJSON has values and fragments on which decoders tend to differ.
 	oddJSON = []string{
 		"null", "true", "false", "tru", "0", "-0", "-0.0", "01", "-", "+1", "1.", ".5", "1e", "1.0", "1E+2", "-1",
-		"127", "128", "-128", "-129", "256", "65536",
+		"127", "128", "-128", "-129", "255", "256", "32767", "32768", "-32768", "-32769", "65535", "65536",
+		"2147483647", "2147483648", "-2147483648", "-2147483649", "4294967295", "4294967296", "-01", "- 1",
 		"9223372036854775807", "9223372036854775808", "-9223372036854775808", "-9223372036854775809", "36893488147419103232",
 		"18446744073709551615", "18446744073709551616", "16777217", "0.1", "1_0", "0x1",
 		"1e-6", "0.00000099", "1e-7", "1e20", "1e21", "3.4028236e38", "1e-400", "1e400", "NaN",

@@ -11,11 +11,14 @@
 //   - It gives up on an unusual document or value, such as invalid JSON, invalid UTF-8, a number that doesn't fit its
 //     field, or deep nesting. The methods of delegated types may have run by then, and will run again.
 //
-// FuzzPlan compares the two on generated types and documents. The reasons for this package are in
+// The decoder stores bools, integers and strings through their addresses. All unsafe code is in place.go.
+//
+// FuzzPlan compares a plan with encoding/json on generated types and documents. The reasons for this package are in
 // docs/contributing/decisions/json.md.
 package jsonplan
 
 import (
+	"bytes"
 	"encoding"
 	jsonv2 "encoding/json/v2"
 	"math/big"
@@ -66,8 +69,8 @@ const (
 	boolKind
 	intKind
 	uintKind
-	floatKind
 	stringKind
+	floatKind
 	timeKind
 	rationalKind
 	pointerKind
@@ -79,7 +82,10 @@ const (
 // node is the part of a plan for one type. The nodes of a recursive type form a cycle.
 type node struct {
 	kind    kind
-	element *node // the element type of a pointer, slice or map
+	goType  reflect.Type
+	size    uintptr // goType.Size()
+	largest uint64  // an integer type's largest value
+	element *node   // the element type of a pointer, slice or map
 
 	fields []*field // a struct's fields, in declaration order
 	// byPriority holds the same fields, in the order that encoding/json uses for case-insensitive matches.
@@ -87,41 +93,35 @@ type node struct {
 	byName     map[string]*field
 }
 
+// isScalar reports whether the decoder stores the type's values through a [place].
+func (n *node) isScalar() bool {
+	return n.kind == boolKind || n.kind == intKind || n.kind == uintKind || n.kind == stringKind
+}
+
+// fieldNamed returns the struct's field for a member's name, or nil if there is none.
+func (n *node) fieldNamed(name []byte) *field {
+	if f, found := n.byName[string(name)]; found {
+		return f
+	}
+	for _, f := range n.byPriority {
+		if bytes.EqualFold(f.name, name) {
+			return f
+		}
+	}
+	return nil
+}
+
 // field is a struct field, which may be promoted from an embedded struct.
 type field struct {
-	node  *node
-	index []int // the path through embedded structs
-	// firstSibling is the first of the adjacent fields that are declared in the same struct as this one.
-	firstSibling *field
-	position     int // this field's index in node.fields
-	name         []byte
-	label        string // the quoted name and a colon
+	node     *node
+	index    []int   // the path through embedded structs
+	offset   uintptr // from the start of the outermost struct
+	position int     // this field's index in node.fields
+	name     []byte
+	label    string // the quoted name and a colon
 
 	omitEmpty bool
 	omitZero  bool
-}
-
-// parentIndex returns the path to the embedded struct that declares the field. It is empty if the field isn't promoted.
-func (f *field) parentIndex() []int { return f.index[:len(f.index)-1] }
-
-// members finds the fields of a struct value. Reflection is slow, so it walks to an embedded struct only once for all of
-// that struct's fields.
-type members struct {
-	of reflect.Value
-	// parent is the struct that declares firstSibling.
-	parent       reflect.Value
-	firstSibling *field
-}
-
-func (m *members) get(f *field) reflect.Value {
-	if f.firstSibling != m.firstSibling {
-		m.firstSibling = f.firstSibling
-		m.parent = m.of
-		for _, i := range f.parentIndex() {
-			m.parent = m.parent.Field(i)
-		}
-	}
-	return m.parent.Field(f.index[len(f.index)-1])
 }
 
 var (
@@ -144,9 +144,13 @@ func (p planner) nodeFor(t reflect.Type) *node {
 	if n, found := p[t]; found {
 		return n
 	}
-	n := &node{kind: kindOf(t)}
+	n := &node{kind: kindOf(t), goType: t, size: t.Size()}
 	p[t] = n
 	switch n.kind {
+	case intKind:
+		n.largest = 1<<(t.Bits()-1) - 1
+	case uintKind:
+		n.largest = 1<<t.Bits() - 1
 	case pointerKind, sliceKind, mapKind:
 		n.element = p.nodeFor(t.Elem())
 		if n.element.kind == delegated {
@@ -164,6 +168,7 @@ func (p planner) addFields(n *node, t reflect.Type) {
 		f := &field{
 			node:      p.nodeFor(visible.Go.Type),
 			index:     visible.Index,
+			offset:    offsetOf(t, visible.Index),
 			name:      []byte(visible.Name),
 			label:     `"` + visible.Name + `":`,
 			omitEmpty: slices.Contains(visible.Options, "omitempty"),
@@ -176,11 +181,16 @@ func (p planner) addFields(n *node, t reflect.Type) {
 	slices.SortFunc(n.fields, func(a, b *field) int { return slices.Compare(a.index, b.index) })
 	for position, f := range n.fields {
 		f.position = position
-		f.firstSibling = f
-		if position > 0 && slices.Equal(f.parentIndex(), n.fields[position-1].parentIndex()) {
-			f.firstSibling = n.fields[position-1].firstSibling
-		}
 	}
+}
+
+// offsetOf returns the offset of a field that isn't promoted through a pointer.
+func offsetOf(t reflect.Type, index []int) (offset uintptr) {
+	for _, i := range index {
+		offset += t.Field(i).Offset
+		t = t.Field(i).Type
+	}
+	return offset
 }
 
 func kindOf(t reflect.Type) kind {

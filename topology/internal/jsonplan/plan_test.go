@@ -10,6 +10,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/leatlog/leat/topology/internal/stringblock"
 )
 
 // comparison checks one type's plan against encoding/json.
@@ -19,8 +21,6 @@ type comparison struct {
 	plan *Plan
 }
 
-func newString(text []byte) string { return string(text) }
-
 func compare(t *testing.T, typ reflect.Type) comparison {
 	return comparison{T: t, typ: typ, plan: New(typ, json.DefaultOptionsV1())}
 }
@@ -29,7 +29,7 @@ func compare(t *testing.T, typ reflect.Type) comparison {
 func (c comparison) decode(src []byte) bool {
 	got := reflect.New(c.typ).Interface()
 	reused := bytes.Clone(src)
-	if !c.plan.Decode(reused, got, newString) {
+	if !c.plan.Decode(reused, got, stringblock.New(32)) {
 		return false
 	}
 	clear(reused) // as the engine does
@@ -117,6 +117,34 @@ func TestOddValuesInEveryKindOfField(t *testing.T) {
 	}
 }
 
+// The decoder stores scalars through their addresses. A store of the wrong width, or at the wrong offset, would change a
+// neighbor. The members arrive in reverse order too, so that the next store can't repair the damage.
+func TestStoresLeaveNeighborsAlone(t *testing.T) {
+	for _, leaf := range leafValues {
+		typ := reflect.TypeOf(leaf)
+		embedded := reflect.StructOf([]reflect.StructField{{Name: "B", Type: reflect.TypeFor[int8]()}, {Name: "V", Type: typ}})
+		c := compare(t, reflect.StructOf([]reflect.StructField{
+			{Name: "A", Type: reflect.TypeFor[int8]()},
+			{Name: "Embedded", Type: embedded, Anonymous: true},
+			{Name: "C", Type: reflect.TypeFor[int8]()},
+		}))
+		for _, value := range oddJSON {
+			c.decode([]byte(`{"A":1,"B":2,"V":` + value + `,"C":3}`))
+			c.decode([]byte(`{"C":3,"V":` + value + `,"B":2,"A":1}`))
+		}
+	}
+}
+
+func TestValueOfAnotherTypeIsNotOverwritten(t *testing.T) {
+	var other struct{ A, B int }
+	defer func() {
+		if recover() == nil {
+			t.Errorf("a plan for another type decoded %v", other)
+		}
+	}()
+	New(reflect.TypeFor[device](), json.DefaultOptionsV1()).Decode([]byte(`{"os":"a"}`), &other, nil)
+}
+
 func TestDamagedEvents(t *testing.T) {
 	c := compare(t, reflect.TypeFor[event]())
 	for at := range len(eventJSON) {
@@ -163,7 +191,7 @@ func TestOrdinaryRecordsTakeTheFastPath(t *testing.T) {
 		`{"address":"10.0.0.1","parent":{"tags":[]},"labels":{"b":"<","a":""}}`,
 	} {
 		var v visit
-		if !c.decode([]byte(src)) || !c.plan.Decode([]byte(src), &v, newString) || !c.encode(&v, &v) {
+		if !c.decode([]byte(src)) || !c.plan.Decode([]byte(src), &v, nil) || !c.encode(&v, &v) {
 			t.Errorf("the plan gave up on %s", src)
 		}
 	}
@@ -190,7 +218,7 @@ func BenchmarkEvent(b *testing.B) {
 	src := []byte(eventJSON)
 	buffer := make([]byte, 0, len(src))
 	var e event
-	plan.Decode(src, &e, newString)
+	plan.Decode(src, &e, nil)
 	run := func(name string, step func()) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
@@ -199,7 +227,8 @@ func BenchmarkEvent(b *testing.B) {
 			}
 		})
 	}
-	run("decode/plan", func() { plan.Decode(src, new(event), newString) })
+	allocator := stringblock.New(256) // as in a task with a store
+	run("decode/plan", func() { plan.Decode(src, new(event), allocator) })
 	run("decode/standard", func() { _ = json.Unmarshal(src, new(event)) })
 	run("encode/plan", func() { plan.Append(buffer, &e) })
 	run("encode/standard", func() { _, _ = json.Marshal(&e) })

@@ -52,19 +52,24 @@ func (s *scanner) delimiter(c byte) bool {
 	return true
 }
 
+// open consumes the bracket that starts an object or an array.
+func (s *scanner) open(bracket byte) bool {
+	s.depth++
+	return s.depth <= maxDepth && s.delimiter(bracket)
+}
+
+func (s *scanner) close(bracket byte) bool {
+	s.depth--
+	return s.delimiter(bracket)
+}
+
 // list reads an object or an array, and calls item to read each member or element.
 func (s *scanner) list(opening, closing byte, item func() bool) bool {
-	if s.depth == maxDepth || !s.delimiter(opening) {
-		return false
+	ok := s.open(opening)
+	for more := s.peek() != closing; ok && more; more = s.delimiter(',') {
+		ok = item()
 	}
-	s.depth++
-	for more := s.peek() != closing; more; more = s.delimiter(',') {
-		if !item() {
-			return false
-		}
-	}
-	s.depth--
-	return s.delimiter(closing)
+	return ok && s.close(closing)
 }
 
 // memberName reads a string and a colon.
@@ -75,15 +80,18 @@ func (s *scanner) memberName() ([]byte, bool) {
 
 // text reads a string and returns it unquoted. The result may share memory with src.
 func (s *scanner) text() ([]byte, bool) {
-	if !s.delimiter('"') {
+	if s.peek() != '"' {
 		return nil, false
 	}
-	start := s.at
-	s.at += plainLength(s.src[start:])
-	if s.accept(`"`) {
-		return s.src[start : s.at-1], true
+	start := s.at + 1
+	rest := s.src[start:]
+	length := plainLength(rest)
+	if length < len(rest) && rest[length] == '"' {
+		s.at = start + length + 1
+		return rest[:length], true
 	}
 	// The string has escapes or isn't ASCII. Find its end, and let the standard library check and unquote it.
+	s.at = start + length
 	for s.at < len(s.src) && s.src[s.at] != '"' {
 		if s.src[s.at] == '\\' {
 			s.at++
@@ -105,7 +113,7 @@ func plainLength(text []byte) int {
 	const eachByte = 0x0101010101010101
 	n := 0
 	for ; n+8 <= len(text); n += 8 {
-		word := binary.LittleEndian.Uint64(text[n:])
+		word := binary.LittleEndian.Uint64(text[n : n+8])
 		controls := word - ' '*eachByte
 		quotes := (word ^ '"'*eachByte) - eachByte
 		backslashes := (word ^ '\\'*eachByte) - eachByte
@@ -148,24 +156,26 @@ func (s *scanner) unsigned() (number uint64, ok bool) {
 	if s.accept("0") {
 		return 0, true
 	}
-	start := s.at
-	ok = s.digits()
-	digits := s.src[start:s.at]
+	rest := s.src[s.at:]
+	length := 0
+	for ; length < len(rest) && isDigit(rest[length]); length++ {
+		number = 10*number + uint64(rest[length]-'0')
+	}
+	s.at += length
 	const alwaysFit = 19
-	if len(digits) > alwaysFit {
-		number, err := strconv.ParseUint(string(digits), 10, 64)
+	if length > alwaysFit {
+		number, err := strconv.ParseUint(string(rest[:length]), 10, 64)
 		return number, err == nil
 	}
-	for _, digit := range digits {
-		number = 10*number + uint64(digit-'0')
-	}
-	return number, ok
+	return number, length > 0
 }
+
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
 // digits consumes a run of digits, and reports whether there was at least one.
 func (s *scanner) digits() bool {
 	start := s.at
-	for s.at < len(s.src) && '0' <= s.src[s.at] && s.src[s.at] <= '9' {
+	for s.at < len(s.src) && isDigit(s.src[s.at]) {
 		s.at++
 	}
 	return s.at > start

@@ -1,11 +1,10 @@
 package run
 
 import (
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/internal/stringblock"
 )
 
 // Decode decodes a record outside of a topology.
@@ -109,33 +108,8 @@ const (
 
 // taskDecoder returns a decode function for use by one goroutine. Strings share blocks of the given size.
 func (s *anySerde) taskDecoder(blockSize int) fieldDecoder {
-	switch {
-	case s.format == Format(serde.String):
-		newString := stringAllocator(blockSize)
-		return func(to AnyField, src []byte) error {
-			*(*string)(to) = newString(src)
-			return nil
-		}
-	case s.sharingDecoder != nil:
-		return s.sharingDecoder(stringAllocator(blockSize))
+	if s.sharingDecoder == nil {
+		return s.decode
 	}
-	return s.decode
-}
-
-// stringAllocator returns a function that copies bytes into a string.
-//
-//go:noinline
-func stringAllocator(blockSize int) func([]byte) string {
-	var block strings.Builder
-	return func(src []byte) string {
-		if len(src) == 0 || len(src) > blockSize/2 {
-			return string(src)
-		}
-		if len(src) > block.Cap()-block.Len() {
-			block.Reset()
-			block.Grow(blockSize)
-		}
-		block.Write(src)
-		return block.String()[block.Len()-len(src):]
-	}
+	return s.sharingDecoder(stringblock.New(blockSize))
 }

@@ -2,9 +2,13 @@ package run
 
 import (
 	"bytes"
+	"fmt"
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
+	"unsafe"
+	"weak"
 
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -37,6 +41,47 @@ func TestStringsThatShareABlockDoNotChange(t *testing.T) {
 	if n := testing.AllocsPerRun(1000, func() { _, _ = decode(key) }); n > 0 {
 		t.Errorf("%v allocations for each string", n)
 	}
+}
+
+// A cache counts only the bytes of the strings that it keeps, so they must not keep much else alive.
+func TestKeptStringPinsOnlyItsBlock(t *testing.T) {
+	type visit struct{ User, Page, Body string }
+	var batch []byte
+	for i := range 100 {
+		batch = fmt.Appendf(batch, `{"User":"user-%d","Page":"/shop/items/%d","Body":"%0300d"}`+"\n", i, i, i)
+	}
+	fetched := weak.Make(&batch[0])
+
+	decode := decodeFunc(serde.JSON[visit](), statefulBlock)
+	var kept string
+	sizes := map[weak.Pointer[byte]]int{}
+	for src := range bytes.Lines(batch) {
+		v, err := decode(src)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if v.User == "user-50" {
+			kept = v.User
+		}
+		for _, s := range []string{v.User, v.Page, v.Body} {
+			sizes[weak.Make(unsafe.StringData(s))] = len(s)
+		}
+	}
+
+	runtime.GC()
+	if fetched.Value() != nil {
+		t.Error("the batch is still alive")
+	}
+	alive := 0
+	for pointer, size := range sizes {
+		if pointer.Value() != nil {
+			alive += size
+		}
+	}
+	if alive < len(kept) || alive > statefulBlock {
+		t.Errorf("keeping %q keeps %d bytes of strings alive, want at most %d", kept, alive, statefulBlock)
+	}
+	runtime.KeepAlive(kept)
 }
 
 // selfAware remembers where it was decoded.

@@ -5,6 +5,7 @@ import (
 	"unsafe"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/topology/internal/stringblock"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -24,15 +25,15 @@ type anySerde struct {
 	// bind is [serde.Bind].
 	bind func(serde.Place) *anySerde
 	// sharingDecoder is nil unless the serde implements [sharesStrings].
-	sharingDecoder func(newString func([]byte) string) fieldDecoder
+	sharingDecoder func(*stringblock.Allocator) fieldDecoder
 	// unpack and unpacked are nil unless the serde is a [plan.Unpacker]. unpack returns a []T.
 	unpack   func(src []byte) (any, error)
 	unpacked func() Format
 }
 
-// sharesStrings is a serde that lets its caller allocate the strings within a value, as the JSON serdes do.
+// sharesStrings is a serde that lets its caller allocate the strings within a value, as String and the JSON serdes do.
 type sharesStrings[T any] interface {
-	Decoder(newString func([]byte) string) func([]byte) (T, error)
+	DecodeInto(to *T, src []byte, allocator *stringblock.Allocator) error
 }
 
 //go:noinline
@@ -48,12 +49,8 @@ func eraseSerde[T any](s Serde[T]) *anySerde {
 		bind:  func(at serde.Place) *anySerde { return eraseSerde(serde.Bind(s, at)) },
 	}
 	if sharing, ok := s.(sharesStrings[T]); ok {
-		erased.sharingDecoder = func(newString func([]byte) string) fieldDecoder {
-			decode := sharing.Decoder(newString)
-			return func(to AnyField, src []byte) (err error) {
-				*(*T)(to), err = decode(src)
-				return err
-			}
+		erased.sharingDecoder = func(allocator *stringblock.Allocator) fieldDecoder {
+			return func(to AnyField, src []byte) error { return sharing.DecodeInto((*T)(to), src, allocator) }
 		}
 	}
 	if unpacker, ok := s.(plan.Unpacker[T]); ok {
