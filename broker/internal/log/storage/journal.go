@@ -206,7 +206,8 @@ func (j *journal) split(e *entry, batches []byte) error {
 	j.parts = j.parts[:0]
 	part := journaled{log: path.Base(e.log.dir), topic: e.log.topicID, generation: e.generation, base: e.segment.base, position: e.position}
 	for len(batches) > 0 {
-		part.size, part.end = int64(len(batches)), e.end
+		part.size = int64(len(batches))
+		part.end = e.end
 		if limit := e.log.env.BulkBytes; part.size > limit {
 			part.size, part.end = wholeBatches(batches[:limit])
 		}
