@@ -339,8 +339,7 @@ func mostComplete(p *metadata.Partition, logs map[int32]reported) int32 {
 			continue
 		}
 		b := logs[best]
-		extendsBest := b.End < r.End && (b.LastEpoch < 0 || b.LastEpoch == r.LastEpoch)
-		mayReplace := !intactInSync || extendsBest || b.End < r.Committed
+		mayReplace := !intactInSync || r.extends(b) || b.End < r.Committed
 		if best < 0 || (r.ahead(b) && mayReplace) {
 			best = id
 		}
@@ -360,6 +359,15 @@ func mostComplete(p *metadata.Partition, logs map[int32]reported) int32 {
 		}
 	}
 	return best
+}
+
+// extends reports whether r has all records of the other log, and more at the end. A replica that has been cut off may
+// have expired records that the others keep. Its longer end isn't worth losing those, which are certainly committed.
+func (r reported) extends(other reported) bool {
+	if other.LastEpoch < 0 { // the other log is empty
+		return other.End < r.End
+	}
+	return r.LastEpoch == other.LastEpoch && r.start <= other.start && other.End < r.End
 }
 
 // ahead reports whether r has a newer leader epoch than other, or the same epoch and a higher end offset. If either

@@ -201,3 +201,21 @@ func TestWinnerInheritsStartBeforeItIsElected(t *testing.T) {
 		})
 	}
 }
+
+// Broker 3 was out of sync, and has three more records than the others, which nobody knows to be committed.
+func TestLongerLogWinsOnlyIfItHasTheOldestRecords(t *testing.T) {
+	for start, want := range map[int64]int32{0: 3, 5: 1} {
+		w := crashedCluster(t, nil, []int32{1, 2})
+		inSync := LogReport{End: 10, Committed: 10}
+		longer := crashed{3, Crash, LogReport{End: 13, Committed: 10}}
+		for _, b := range []crashed{longer, {1, Crash, inSync}, {2, Crash, inSync}} {
+			w.returns(b)
+		}
+		w.reportsStart(longer, start)
+		w.reports(crashed{1, Crash, inSync})
+		w.reports(crashed{2, Crash, inSync})
+		if p := w.partition(); p.Leader != want {
+			t.Errorf("if the longer log starts at %d, the partition is %+v, want the leader %d", start, *p, want)
+		}
+	}
+}
