@@ -98,7 +98,8 @@ func (p *patience) pause(ctx context.Context, err error) error {
 	}
 	wait := backoff(p.tries)
 	if errors.Is(err, kerr.ConcurrentTransactions) {
-		wait = min(concurrentWait*time.Duration(1+p.tries/16), 200*time.Millisecond)
+		// The previous transaction is still ending. That can take as little as a millisecond, and callers may be waiting.
+		wait = min(time.Duration(p.tries)*time.Millisecond, 200*time.Millisecond)
 	}
 	switch {
 	case p.client.sleep(ctx, wait):

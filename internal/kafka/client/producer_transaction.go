@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// concurrentWait is the wait before a retry if the coordinator is still ending the previous transaction. Its
+// concurrentWait is the wait before a batch is resent if the coordinator is still ending the previous transaction. Its
 // markers take a few milliseconds.
 const concurrentWait = 5 * time.Millisecond
 

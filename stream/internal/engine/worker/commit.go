@@ -157,20 +157,28 @@ func (w *Worker) publish(ctx context.Context, tasks []*Task) (map[client.Partiti
 	return offsets, nil
 }
 
-// produce waits until the cluster has acknowledged all output. If a client is waiting for this commit, produce saves
-// a round trip by sending the offsets concurrently, and returns them. Otherwise it returns nil.
+// produce waits until the cluster has acknowledged all output. If a client is waiting for this commit, produce begins
+// with the offsets, and returns them. Otherwise it returns nil.
+//
+// With [Config.OverlapOffsets], the output is sent at the same time, which saves a round trip. Otherwise the output
+// follows once the offsets have opened the transaction. That order matters on Apache Kafka, because these commits run
+// back to back (pace.go), and a transaction can't begin while the previous one's markers are being written. Kafka
+// refuses early offsets at once, so the client can soon retry. But it holds early records for 20 ms before it tries
+// them again (add.partitions.to.txn.retry.backoff.ms, KIP-890), although the markers may need only 1 ms.
 //
 // Offsets sent this early contain predicted changelog ends, so publish resends them if a prediction was wrong.
 func (w *Worker) produce(ctx context.Context, tasks []*Task) (map[client.Partition]checkpoint.Commit, error) {
-	overlaps := w.cfg.OverlapOffsets && w.cfg.ExactlyOnce && w.state == Normal && slices.ContainsFunc(tasks, (*Task).hasUncommittedDecisions)
-	if !overlaps {
+	awaited := w.cfg.ExactlyOnce && w.state == Normal && slices.ContainsFunc(tasks, (*Task).hasUncommittedDecisions)
+	if !awaited {
 		return nil, w.producer.Flush(ctx)
 	}
 	early, encoded, err := w.offsetsOf(tasks, (*Task).expectedEnd)
 	if err != nil {
 		return nil, err
 	}
-	w.producer.Send()
+	if w.cfg.OverlapOffsets {
+		w.producer.Send()
+	}
 	err = w.producer.CommitOffsets(ctx, encoded)
 	if errors.Is(err, client.ErrFenced) {
 		return nil, err

@@ -47,7 +47,7 @@
 //  4. The producer ends the transaction. This is the moment at which everything takes effect.
 //  5. The stores apply the writes that they have buffered since the last commit.
 //
-// If callers are waiting for the commit, steps 2 and 3 can overlap, and the replies are sent after step 5
+// If callers are waiting for the commit, step 3 overlaps step 2 or precedes it, and the replies are sent after step 5
 // (replies.go).
 //
 // Three invariants follow:
