@@ -45,7 +45,7 @@ func TestWorkloadsRunWithLeat(t *testing.T) {
 	slow.Test(t)
 	b := smallBench(t)
 	b.wanted = []string{"leat"}
-	names := []string{"stream-windows", "aggregate-whole", "aggregate-mapped", "stream-sessions", "stream-join", "stream-latency", "large-state", "rollup", "rollup-otlp", "rollup-pass", "produce-sync-16k-4", "commands-hot"}
+	names := []string{"stream-windows", "aggregate-whole", "aggregate-mapped", "stream-sessions", "stream-join", "stream-latency", "large-state", "rollup", "rollup-otlp", "rollup-pass", "produce-sync-16k-4", "commands-hot", "replicated-commands-1"}
 	must(t, b.compare(t.Context(), slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !slices.Contains(names, w.name) })))
 	for _, name := range append(names, "state-load", "state-update", "state-restore") {
 		if found := b.results.of(name); name != "large-state" && (len(found) == 0 || found[0].Value <= 0) {

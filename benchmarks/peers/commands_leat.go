@@ -47,13 +47,49 @@ func (t *trial) startAccountsWith(ctx context.Context, replyPartitions int32) (l
 		return leatAccounts{}, err
 	}
 	s, err := t.newAccounts(ctx, b, partitions, replyPartitions)
-	if err == nil {
-		s.engine, err = t.startEngine(t.system, 0)
-	}
 	if err != nil {
 		return s, err
 	}
-	return s, s.start(ctx, s.engine, 0)
+	return s, s.startApp(ctx)
+}
+
+// startApp runs the entity in one process.
+func (s leatAccounts) startApp(ctx context.Context) (err error) {
+	s.engine, err = s.startEngine(leat, 0)
+	if err != nil {
+		return err
+	}
+	return s.start(ctx, s.engine, 0)
+}
+
+// commandsOnKafka measures eight callers and then one, with a Leat app on one Apache Kafka broker.
+func commandsOnKafka(ctx context.Context, t *trial) error {
+	b, err := t.startKafka(ctx, 1, nil)
+	if err != nil {
+		return err
+	}
+	t.jvms = b.nodes
+	t.cold = true
+	s, err := t.newAccounts(ctx, b, partitions, partitions)
+	if err != nil {
+		return err
+	}
+	if err := s.startApp(ctx); err != nil {
+		return err
+	}
+	name := t.row
+	var all []call
+	t.nextSample = func(ctx context.Context) error {
+		for _, callers := range []int{8, 1} { // eight callers warm up the JVM sooner
+			t.row = fmt.Sprint(name, "-", callers)
+			if err := (commands{callers: callers, keys: 10_000}).record(ctx, t, s, s.engine, &all); err != nil {
+				return err
+			}
+			t.cold = false
+		}
+		return checkEvents(ctx, s, all)
+	}
+	return t.nextSample(ctx)
 }
 
 // newAccounts creates the topics that a client needs.

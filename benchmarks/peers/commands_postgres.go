@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/jackc/pgx/v5"
@@ -104,18 +105,40 @@ func postgresProgram(name string) string {
 // startEventTable starts PostgreSQL with fsync and synchronous commits, which are its defaults. The returned process
 // is nil, because PostgreSQL isn't profiled.
 func (t *trial) startEventTable(ctx context.Context) (eventStore, *process, error) {
+	server, err := t.startPostgres(ctx, initdb)
+	if err != nil {
+		return nil, nil, err
+	}
+	table, err := t.createEventTable(ctx, server.address, server.process, t.connections(nil))
+	return table, nil, err
+}
+
+// postgresServer is a running PostgreSQL server.
+type postgresServer struct {
+	*process
+	address string
+}
+
+// initdb is the command that creates an empty database.
+var initdb = []string{"initdb", "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync"}
+
+// startPostgres fills a new data directory with the command create, and starts a server on it.
+func (t *trial) startPostgres(ctx context.Context, create []string) (server postgresServer, err error) {
 	addresses, err := freeAddresses(1)
 	if err != nil {
-		return nil, nil, err
+		return server, err
 	}
-	host, port, _ := net.SplitHostPort(addresses[0])
+	server.address = addresses[0]
+	host, port, err := net.SplitHostPort(server.address)
+	if err != nil {
+		return server, err
+	}
 	dir, err := os.MkdirTemp(t.parent, "leat-postgres-") // must be accessible to the postgres user
 	if err != nil {
-		return nil, nil, err
+		return server, err
 	}
-	var server *process
 	t.scope.onReset(func() {
-		if server != nil {
+		if server.process != nil {
 			_ = server.cmd.Process.Signal(syscall.SIGQUIT) // unlike a kill, this ends its children and frees its shared memory
 			<-server.ended
 		}
@@ -123,38 +146,50 @@ func (t *trial) startEventTable(ctx context.Context) (eventStore, *process, erro
 	})
 	attributes, err := unprivileged(dir)
 	if err != nil {
-		return nil, nil, err
+		return server, err
 	}
-	command := func(name string, args ...string) *exec.Cmd {
-		cmd := exec.Command(postgresProgram(name), append(args, "-D", dir)...)
+	command := func(ctx context.Context, words ...string) *exec.Cmd {
+		cmd := exec.CommandContext(ctx, postgresProgram(words[0]), slices.Concat(words[1:], []string{"-D", dir})...)
 		cmd.Dir = dir
 		cmd.SysProcAttr = attributes
 		return cmd
 	}
-	if out, err := command("initdb", "-U", "postgres", "-E", "UTF8", "--no-locale", "--no-sync").CombinedOutput(); err != nil {
-		return nil, nil, fmt.Errorf("initdb: %w: %s", err, out)
+	if out, err := command(ctx, create...).CombinedOutput(); err != nil {
+		return server, fmt.Errorf("%s: %w: %s", create[0], err, out)
 	}
 	t.syncDisks()
-	server, err = t.scope.startCommand(command("postgres", "-h", host, "-p", port, "-k", "", "--shared_buffers=1GB", "--max_wal_size=4GB"))
+	untilReset := context.WithoutCancel(ctx)
+	server.process, err = t.scope.startCommand(command(untilReset, "postgres", "-h", host, "-p", port, "-k", "", "--shared_buffers=1GB", "--max_wal_size=4GB"))
+	return server, err
+}
+
+func postgresURL(address string) string {
+	return "postgres://postgres@" + address + "/postgres?sslmode=disable"
+}
+
+// createEventTable waits until the server can be reached at address, and creates the tables.
+func (t *trial) createEventTable(ctx context.Context, address string, server *process, connections int) (eventTable, error) {
+	pool, err := pgxpool.New(ctx, fmt.Sprint(postgresURL(address), "&pool_max_conns=", connections))
 	if err != nil {
-		return nil, nil, err
-	}
-	pool, err := pgxpool.New(ctx, fmt.Sprintf("user=postgres host=%s port=%s sslmode=disable pool_max_conns=%d", host, port, t.connections()))
-	if err != nil {
-		return nil, nil, err
+		return eventTable{}, err
 	}
 	t.scope.onReset(pool.Close)
 	if err = retry(ctx, func() error { return pool.Ping(ctx) }, server); err == nil {
 		_, err = pool.Exec(ctx, eventSchema)
 	}
-	return eventTable{pool, t.system == lockingPostgres}, nil, err
+	return eventTable{pool, t.system == lockingPostgres}, err
 }
 
 // connections returns the pool size. With many keys, 32 and 64 connections were equally fast on two cores, and 16
 // were slower. With one key, extra connections only add contention, so serialPostgres uses just one.
-func (t *trial) connections() int {
-	if t.system == serialPostgres {
+//
+// Across a network, a connection mostly waits, and 32 would leave the cores idle. The server accepts 100 by default.
+func (t *trial) connections(n *network) int {
+	switch {
+	case t.system == serialPostgres:
 		return 1
+	case n != nil:
+		return 96
 	}
 	return 32
 }

@@ -33,6 +33,7 @@ var goalWorkloads = []workload{
 	{"rollup-memory-rate", rollupMemory{"rate", "rate_sum"}.run, []string{leat, victoria}},
 	workloadNamed("commands-1"),
 	workloadNamed("commands-eight"),
+	{"kafka-commands", commandsOnKafka, []string{kafka}},
 }
 
 var (
@@ -47,6 +48,7 @@ var goalRows = []row{
 	{"rollup-memory-total", "", seriesBytes}, {"rollup-memory-rate", "", seriesBytes},
 	{"client-bytes-direct-1", "", commandBytes}, {"client-bytes-direct-64", "", commandBytes},
 	{"client-bytes-topic-1", "", commandBytes}, {"client-bytes-topic-64", "", commandBytes},
+	{"kafka-commands-1", "", commandRate}, {"kafka-commands-8", "", commandRate},
 }
 
 func workloadNamed(name string) workload {
@@ -75,7 +77,7 @@ func Goals(args []string) error {
 	o.settle = 2 * time.Second
 	o.keys = 1_000_000 * keysPerSeries
 	flags.IntVar(&o.samples, "samples", 3, "Measure each system this often, and report the median.")
-	choices(flags, &o.wanted, "systems", "leat,flink,victoriametrics,postgresql", "Measure these `systems`.")
+	choices(flags, &o.wanted, "systems", "leat,kafka,flink,victoriametrics,postgresql", "Measure these `systems`.")
 	selected, err := o.parse(flags, args, goalWorkloads)
 	if err != nil {
 		return err
@@ -135,6 +137,8 @@ func goalSummary(all results) string {
 	compareClients("client-bytes-topic", "replies topic with 128 partitions")
 	t.show("One caller: speed relative to PostgreSQL", ratio("commands-1", postgres, leat))
 	t.show("Eight callers: speed relative to PostgreSQL", ratio("commands-eight", leat, postgres))
+	onKafka := func(row string) float64 { return find(row, kafka, point{}, mainFigure) }
+	t.atLeast("Commands on Apache Kafka: eight callers' throughput relative to one caller's", onKafka("kafka-commands-8")/onKafka("kafka-commands-1"), 2)
 	return t.text
 }
 

@@ -171,7 +171,7 @@ func (t *trial) startScaleAccounts(ctx context.Context) (s leatAccounts, err err
 	if err != nil {
 		return s, err
 	}
-	if err := s.proxyQueryPorts(); err != nil {
+	if err := s.proxyQueryPorts(t.point.Processes); err != nil {
 		return s, err
 	}
 	return s, s.startBalanced(ctx, 1)
@@ -179,8 +179,8 @@ func (t *trial) startScaleAccounts(ctx context.Context) (s leatAccounts, err err
 
 // proxyQueryPorts routes the app's query ports through the delaying proxy. Otherwise direct replies would skip the
 // network delay.
-func (j *job) proxyQueryPorts() error {
-	addresses, err := freeAddresses(j.point.Processes)
+func (j *job) proxyQueryPorts(processes int) error {
+	addresses, err := freeAddresses(processes)
 	if err != nil {
 		return err
 	}

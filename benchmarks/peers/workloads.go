@@ -56,6 +56,10 @@ var workloads = []workload{
 	{"commands-eight", commands{callers: 8, keys: 10_000}.run, []string{leat, postgres}},
 	{"commands-256", commands{callers: 256, keys: 10_000}.run, []string{leat, postgres}},
 	{"commands-hot", commands{callers: 256, keys: 1}.run, []string{leat, postgres, lockingPostgres, serialPostgres}},
+	{"replicated-commands-1", commands{callers: 1, keys: 10_000}.runReplicated, []string{leat, postgres}},
+	{"replicated-commands-eight", commands{callers: 8, keys: 10_000}.runReplicated, []string{leat, postgres}},
+	{"replicated-commands-256", commands{callers: 256, keys: 10_000}.runReplicated, []string{leat, postgres}},
+	{"replicated-commands-hot", commands{callers: 256, keys: 1}.runReplicated, []string{leat, serialPostgres}},
 
 	{"stream-totals", backlog(totalsJob), []string{leat, kafkaStreams, goka}},
 	{"restart", crash{processes: 1}.run, []string{leat, kafkaStreams}},
@@ -118,6 +122,10 @@ var rows = []row{
 	{"commands-eight", "Event sourcing: eight callers", commandRate},
 	{"commands-256", "Event sourcing: 256 callers, 10,000 keys", commandRate},
 	{"commands-hot", "Event sourcing: 256 callers, one key", commandRate},
+	{"replicated-commands-1", "Replicated event sourcing: one caller", replyTime},
+	{"replicated-commands-eight", "Replicated event sourcing: eight callers", commandRate},
+	{"replicated-commands-256", "Replicated event sourcing: 256 callers, 10,000 keys", commandRate},
+	{"replicated-commands-hot", "Replicated event sourcing: 256 callers, one key", commandRate},
 
 	{"stream-totals", "A sum for each user", recordRate},
 	{"restart", "Restart after kill -9", pause},
