@@ -164,14 +164,14 @@ func newCollector(i *run.Instance, n *graph.Node, repartition string, configured
 	return c
 }
 
-func (c *collector) at(slot int32) *series { return &c.pages[slot/pageSize][slot%pageSize] }
+func (c *collector) at(slot int32) *series { return &c.pages[slot/pageSize].series[slot%pageSize] }
 
 // all returns the series with their slots.
 func (c *collector) all() iter.Seq2[int32, *series] {
 	return func(yield func(int32, *series) bool) {
 		for number, p := range c.pages {
-			for i := range p {
-				if p[i].time != 0 && !yield(int32(number*pageSize+i), &p[i]) {
+			for i := range p.series {
+				if p.series[i].time != 0 && !yield(int32(number*pageSize+i), &p.series[i]) {
 					return
 				}
 			}
@@ -296,7 +296,7 @@ func (c *collector) take(p *metric.Point) plan.DropReason {
 	if reason == "" {
 		p.Passed = p.Passed || s.isEcho(&p.Reading, c.head.Watermark)
 		c.logSample(slot, s, &p.Reading)
-		reason = c.apply(s, &p.Reading)
+		reason = c.apply(slot, &p.Reading)
 	}
 	if s.groups == nil && reason != plan.DropDuplicate && reason != rollupinfo.DropReplica { // no rule uses the series, so the drop doesn't matter
 		return ""
@@ -312,7 +312,10 @@ func (c *collector) missUntil(time int64) {
 }
 
 // apply adds a sample to its series' windows. It returns the reason if the sample was dropped, and "" otherwise.
-func (c *collector) apply(s *series, r *metric.Reading) (reason plan.DropReason) {
+func (c *collector) apply(slot int32, r *metric.Reading) (reason plan.DropReason) {
+	s := c.at(slot)
+	c.climbAt(slot).restore(s)
+	defer c.packDoubt(slot)
 	p := &c.head.eventTime
 	s.hear(r, &p.moment, c.head.Limits)
 	s.countUntil(r.Time - 1)
@@ -507,6 +510,7 @@ func (c *collector) forget(slot int32) {
 	s.leave()
 	c.slots.Remove(c, slot)
 	*s = series{}
+	c.packDoubt(slot)
 	c.free = append(c.free, slot)
 	c.journal.outdated = true
 	c.relabel(slot, "")

@@ -20,7 +20,11 @@ const pageSize = 56
 
 // page holds the series in a range of adjacent slots. Their labels share one store row, because they compress well
 // together and each row has a memory overhead. Labels rarely change, so they aren't part of the snapshot.
-type page [pageSize]series
+type page struct {
+	series [pageSize]series
+	// climbs holds the series' packed doubts. It is nil if there are none.
+	climbs *[pageSize]climb
+}
 
 // relabel sets the labels of a slot.
 func (c *collector) relabel(slot int32, labels metric.Labels) {
@@ -155,7 +159,9 @@ func (c *collector) appendSnapshot(dst []byte, drain drain) []byte {
 	dst = metric.AppendInts(c.head.moment.append(dst), int64(c.slots.Len()))
 	last := int32(0)
 	for slot, s := range c.all() {
-		dst = drain(s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.moment))
+		unpacked := *s
+		c.climbAt(slot).restore(&unpacked)
+		dst = drain(unpacked.append(metric.AppendInts(dst, int64(slot-last)), &c.head.moment))
 		last = slot
 	}
 	for _, r := range c.rules {
@@ -250,6 +256,7 @@ func (c *collector) loadSnapshot(d *metric.Decoder) error {
 	for range d.Count() {
 		if s := c.slot(d, &slot, d.Int()); s != nil {
 			s.read(d, &then)
+			c.packDoubt(int32(slot))
 		}
 	}
 	for d.More() {
@@ -281,7 +288,7 @@ func (c *collector) replay(d *metric.Decoder) error {
 			if s := c.slot(d, &slot, entry/2); s != nil {
 				expected := s.expected()
 				r, _ := d.Reading(&expected)
-				c.apply(s, &r)
+				c.apply(int32(slot), &r)
 			}
 		}
 	}

@@ -283,6 +283,7 @@ func (s *series) isOffBeat(r *metric.Reading) bool {
 	return s.kind&isStale == 0 && (s.kind&wasEarly != 0 || s.isEarly(r) || r.Replica != s.replica)
 }
 
+// isInDoubt reports whether the series has an unpacked doubt. See climb.go for the others.
 func (s *series) isInDoubt() bool { return s.more != nil && s.more.doubt != nil }
 
 func (s *series) isColliding() bool { return s.isInDoubt() && s.more.doubt.colliding }
@@ -404,11 +405,11 @@ func (s *series) endDoubt() {
 }
 
 // doubtedSample returns the time of a sample whose window must stay open, because the next sample may refute its growth.
-func (s *series) doubtedSample(now *moment, l limits) (time int64, found bool) {
-	if !s.isInDoubt() {
+// d is the series' doubt, or nil.
+func (s *series) doubtedSample(d *doubt, now *moment, l limits) (time int64, found bool) {
+	if d == nil {
 		return 0, false
 	}
-	d := s.more.doubt
 	isOverdue := s.silence(now) > d.interval+l.leeway()
 	if len(d.counted) == 0 || s.time > d.holdUntil || isOverdue || s.time < now.oldest(l) {
 		return 0, false

@@ -74,9 +74,15 @@ func (c *collector) updateHolds() (released bool) {
 			g.hold.doubted = never
 		}
 	}
-	for _, s := range c.all() {
-		if s.isBehind(c.head.Limits) || s.isInDoubt() {
-			s.holdGroups(now, c.head.Limits)
+	jump := make([]growth, 0, 1)
+	for slot, s := range c.all() {
+		switch packed := c.climbAt(slot); {
+		case packed.isFresh():
+			s.holdGroups(new(packed.unpack(s, jump)), now, c.head.Limits)
+		case s.isInDoubt():
+			s.holdGroups(s.more.doubt, now, c.head.Limits)
+		case s.isBehind(c.head.Limits):
+			s.holdGroups(nil, now, c.head.Limits)
 		}
 	}
 	for _, r := range c.rules {
@@ -103,10 +109,10 @@ func (c *collector) expireHolds() (released bool) {
 }
 
 // holdGroups keeps the series' groups open for the windows that it may still change, because it is lagging or its
-// growth is in doubt.
-func (s *series) holdGroups(now *moment, l limits) {
+// growth is in doubt. d is the series' doubt, or nil.
+func (s *series) holdGroups(d *doubt, now *moment, l limits) {
 	promise, isBehind := s.promise(now, l)
-	doubted, isDoubted := s.doubtedSample(now, l)
+	doubted, isDoubted := s.doubtedSample(d, now, l)
 	for g := range s.groups.all {
 		if g.rule.leavesOut(s) {
 			continue

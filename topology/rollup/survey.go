@@ -117,7 +117,7 @@ func (v *survey) step(c *collector) (done bool, err error) {
 			return false, err
 		}
 		for i, labels := range page {
-			s := &c.pages[v.page][i]
+			s := &c.pages[v.page].series[i]
 			switch silence := s.silence(&c.head.moment); {
 			case s.time == 0 || s.kind&isStale != 0 || silence > max(lookback, c.head.Limits.Silence):
 			case v.metrics == nil:
