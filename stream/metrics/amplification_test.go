@@ -183,7 +183,7 @@ func TestFullRequestsAreAccepted(t *testing.T) {
 		path, contentType string
 		body              []byte
 	}{
-		{writePath, protobufType, fill(encodeV1(outgoingOf(recordsOf(series))))},
+		{writePath, protobufType, fill(appendV1(nil, outgoingOf(recordsOf(series))))},
 		{otlpPath, protobufType, exportOf(resource, gaugeField, fill(pointAt(1, attributesIn(7, 6, value))))},
 		{otlpPath, jsonType, fmt.Appendf(nil, `{"resourceMetrics":[{"scopeMetrics":[{"metrics":[{"name":"x","gauge":{"dataPoints":[%s{}]}}]}]}]}`,
 			fill([]byte(jsonPoint)))},

@@ -37,7 +37,7 @@ func BenchmarkReceive(b *testing.B) {
 		name, path, contentType string
 		body                    []byte
 	}{
-		{"remote-write-1", writePath, protobufType, encodeV1(outgoingOf(recordsOf(samples...)))},
+		{"remote-write-1", writePath, protobufType, appendV1(nil, outgoingOf(recordsOf(samples...)))},
 		{"remote-write-2", writePath, v2Type, asV2(samples)},
 		{"otlp", otlpPath, protobufType, asOTLP(samples)},
 	} {

@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/klauspost/compress/snappy"
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/leatlog/leat/topology/rollup"
@@ -244,7 +243,7 @@ func (e *answerError) blamesSamples() bool {
 
 // post sends one request.
 func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoing) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url, bytes.NewReader(snappy.Encode(nil, encodeV1(samples))))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url, bytes.NewReader(compressedV1(samples)))
 	if err != nil {
 		return err
 	}

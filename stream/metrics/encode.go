@@ -2,7 +2,10 @@ package metrics
 
 import (
 	"math"
+	"slices"
+	"sync"
 
+	"github.com/klauspost/compress/snappy"
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -29,14 +32,24 @@ func sampleTypeOf(s *rollup.Sample) sampleType {
 	return floatHistogram
 }
 
-// encodeV1 encodes samples as a remote write 1.0 WriteRequest. It avoids easyproto's marshaler, which builds a tree
+// encoder holds the buffers in which a request is put together. They are over ten times as large as the compressed result.
+type encoder struct{ plain, compressed []byte }
+
+var encoders = sync.Pool{New: func() any { return new(encoder) }}
+
+// compressedV1 returns the body of a remote write 1.0 request. The body has its own memory, because an HTTP client may still
+// read it after the response has arrived.
+func compressedV1(samples []outgoing) []byte {
+	e := encoders.Get().(*encoder)
+	defer encoders.Put(e)
+	e.plain = appendV1(e.plain[:0], samples)
+	e.compressed = snappy.Encode(e.compressed[:cap(e.compressed)], e.plain)
+	return slices.Clone(e.compressed)
+}
+
+// appendV1 appends samples as a remote write 1.0 WriteRequest. It avoids easyproto's marshaler, which builds a tree
 // of all fields first and would cost more than receiving the samples.
-func encodeV1(samples []outgoing) []byte {
-	size := 0
-	for i := range samples {
-		size += len(samples[i].Labels)*5/4 + 32
-	}
-	request := make([]byte, 0, size)
+func appendV1(request []byte, samples []outgoing) []byte {
 	var series, inner []byte
 	for i := range samples {
 		s := &samples[i].Sample

@@ -137,7 +137,7 @@ func recordsOf(samples ...rollup.Sample) (records []sink.Record[string, rollup.S
 }
 
 func v1(samples ...rollup.Sample) []byte {
-	return snappy.Encode(nil, encodeV1(outgoingOf(recordsOf(samples...))))
+	return snappy.Encode(nil, appendV1(nil, outgoingOf(recordsOf(samples...))))
 }
 
 // post sends a request with pairs of header and value.
@@ -431,7 +431,7 @@ func fuzz(f *testing.F, path, contentType string, seed []byte) {
 func FuzzRemoteWrite1(f *testing.F) {
 	h := sample("h", 1, 0)
 	h.Histogram = &rollup.Histogram{Count: 1, Positive: []rollup.Bucket{{Index: 2, Count: 1}}}
-	fuzz(f, writePath, protobufType, encodeV1(outgoingOf(recordsOf(sample("x", 1, 2, "a", "b"), h))))
+	fuzz(f, writePath, protobufType, appendV1(nil, outgoingOf(recordsOf(sample("x", 1, 2, "a", "b"), h))))
 }
 
 func FuzzRemoteWrite2(f *testing.F) {

@@ -59,7 +59,11 @@ func (t *tenants) split(ctx context.Context, samples []outgoing) map[string][]ou
 	byTenant := map[string][]outgoing{}
 	for i := range samples {
 		tenant := t.take(&samples[i])
-		byTenant[tenant] = append(byTenant[tenant], samples[i])
+		if len(byTenant[tenant]) == i { // all samples so far have this tenant, as usual, so they needn't be copied
+			byTenant[tenant] = samples[: i+1 : i+1]
+		} else {
+			byTenant[tenant] = append(byTenant[tenant], samples[i])
+		}
 	}
 	for tenant := range byTenant {
 		t.first.CompareAndSwap(nil, &tenant)
