@@ -29,8 +29,10 @@ var goalWorkloads = []workload{
 	{"command-steps-3", runAt(threeBrokers, commandSteps), onlyLeat},
 	{"client-bytes-direct", clientBytes{replyPartitions: partitions}.run, onlyLeat},
 	{"client-bytes-topic", clientBytes{topicsOnly: true, replyPartitions: 128}.run, onlyLeat},
-	{"rollup-memory-total", rollupMemory{"total", "total"}.run, []string{leat, victoria}},
-	{"rollup-memory-rate", rollupMemory{"rate", "rate_sum"}.run, []string{leat, victoria}},
+	{"rollup-memory-total", rollupMemory{"total", "total", slowCounters}.run, []string{leat, victoria}},
+	{"rollup-memory-rate", rollupMemory{"rate", "rate_sum", slowCounters}.run, []string{leat, victoria}},
+	{"rollup-memory-busy-old", rollupMemory{"total", "total", busyOldCounters}.run, onlyLeat},
+	{"rollup-memory-busy-new", rollupMemory{"total", "total", busyNewCounters}.run, onlyLeat},
 	workloadNamed("commands-1"),
 	workloadNamed("commands-eight"),
 	{"kafka-commands", commandsOnKafka, []string{kafka}},
@@ -46,6 +48,7 @@ var goalRows = []row{
 	{"transaction", "", milliseconds},
 	{"join-heap", "", unit{"times the records", "", true}},
 	{"rollup-memory-total", "", seriesBytes}, {"rollup-memory-rate", "", seriesBytes},
+	{"rollup-memory-busy-old", "", seriesBytes}, {"rollup-memory-busy-new", "", seriesBytes},
 	{"client-bytes-direct-1", "", commandBytes}, {"client-bytes-direct-64", "", commandBytes},
 	{"client-bytes-topic-1", "", commandBytes}, {"client-bytes-topic-64", "", commandBytes},
 	{"kafka-commands-1", "", commandRate}, {"kafka-commands-8", "", commandRate},
@@ -121,6 +124,10 @@ func goalSummary(all results) string {
 	t.atMost("Stream join: live heap relative to its records", own("join-heap", point{}), 2.5)
 	t.atMost("Rollup of totals: peak memory relative to VictoriaMetrics", ratio("rollup-memory-total", leat, victoria), 3)
 	t.atMost("Rollup of rates: peak memory relative to VictoriaMetrics", ratio("rollup-memory-rate", leat, victoria), 3)
+	peakMiB := func(row string) float64 { return find(row, leat, point{}, func(s sample) float64 { return s.Memory }) }
+	t.atMost("Rollup of slow counters: peak MiB", peakMiB("rollup-memory-total"), 300)
+	t.atMost("Rollup of busy, old counters: peak MiB", peakMiB("rollup-memory-busy-old"), 300)
+	t.atMost("Rollup of busy counters that have just started: peak MiB", peakMiB("rollup-memory-busy-new"), 300)
 	t.atMost("Ordered windows, 256 partitions, 10 records/s: kB/s of network", own("ordered-slow", manyPartitions), 100)
 	t.show("Ordered windows, 256 partitions, 10 records/s: cores", find("ordered-slow", leat, manyPartitions, cores))
 	t.show("Ordered windows, 256 partitions, 1,000 records/s: median latency in ms", own("ordered", manyPartitions))
