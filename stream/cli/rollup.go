@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -14,13 +13,19 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/terminal"
+	"github.com/leatlog/leat/stream/internal/process/budget"
 	"github.com/leatlog/leat/stream/internal/rollup/rules"
 )
 
-// rollupGarbage is the default GOGC value for `leat rollup`. Most of the heap consists of series, which are
-// long-lived and cheap to scan. Go's default of 100 would double their memory use to save only a few percent of CPU
-// time.
-const rollupGarbage = 25
+// rollupGarbage returns how much garbage `leat rollup` allows, if that is more than a quarter of its live heap. Most of the
+// heap consists of long-lived series, and Go's default would double their memory to save a few percent of CPU time. But a
+// sample that passes through leaves several times as much garbage as one that is only aggregated.
+func rollupGarbage(file *rules.File) int64 {
+	if file.Passes() {
+		return 96 << 20
+	}
+	return 0
+}
 
 func rollupCommand() *cobra.Command {
 	return &cobra.Command{
@@ -70,10 +75,8 @@ to reload the file.
 			p.Stderr = cmd.ErrOrStderr()
 			ctx, release := terminal.UntilStopped(cmd.Context())
 			defer release()
-			if os.Getenv("GOGC") == "" {
-				defer debug.SetGCPercent(debug.SetGCPercent(rollupGarbage))
-			}
 			if !check {
+				budget.FixGarbage(rollupGarbage(file))
 				err = p.Run(ctx)
 			} else if err = p.CheckArgs(); err == nil {
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has no mistakes\n", args[0])

@@ -89,7 +89,7 @@ func TestGarbageFollowsTheCostOfMarking(t *testing.T) {
 		liveMiB, scannableMiB int64
 		want                  int
 	}{{0, 0, 100}, {50, 1, 100}, {128, 1, 50}, {1000, 1, 25}, {1000, 200, 40}, {1000, 900, 100}} {
-		if got := percentFor(c.liveMiB<<20, c.scannableMiB<<20); got != c.want {
+		if got := percentFor(c.liveMiB<<20, garbageByCost(c.scannableMiB<<20)); got != c.want {
 			t.Errorf("%d MiB of which %d are scannable: GOGC is %d, want %d", c.liveMiB, c.scannableMiB, got, c.want)
 		}
 	}
@@ -109,6 +109,26 @@ func TestCollectorSetsOnlyTheDefaultPercent(t *testing.T) {
 		stop()
 		if after := readHeap().percent; during != want || after != before {
 			t.Errorf("GOGC went from %d to %d and then %d, want %d in between", before, during, after, want)
+		}
+	}
+	runtime.KeepAlive(buffers)
+}
+
+func TestFixedGarbageReplacesTheCostOfMarking(t *testing.T) {
+	if ownLimit() > 0 {
+		t.Skip("GOMEMLIMIT is set")
+	}
+	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
+	defer func() { enforced.garbageFor = garbageByCost }()
+	buffers := make([]byte, 100<<20)
+	runtime.GC()
+	for garbage, want := range map[int64]int{0: lowestPercent, 1 << 30: defaultPercent} {
+		FixGarbage(garbage)
+		stop := Budget(1 << 30).Enforce(zerolog.Nop())
+		got := readHeap().percent
+		stop()
+		if got != want {
+			t.Errorf("with %d bytes of garbage, GOGC is %d, want %d", garbage, got, want)
 		}
 	}
 	runtime.KeepAlive(buffers)

@@ -29,7 +29,17 @@ var enforced = struct {
 	total int64
 	// percent is the GOGC that adjust has set last.
 	percent int
-}{percent: defaultPercent}
+	// garbageFor returns how much garbage a heap with so much scannable memory may have. See [FixGarbage].
+	garbageFor func(scannable int64) int64
+}{percent: defaultPercent, garbageFor: garbageByCost}
+
+// FixGarbage makes [Budget.Enforce] allow a fixed amount of garbage for the rest of the process's life, however much it costs
+// to mark the heap. The amount is still kept between a quarter of the live heap and all of it.
+func FixGarbage(bytes int64) {
+	enforced.Lock()
+	defer enforced.Unlock()
+	enforced.garbageFor = func(int64) int64 { return bytes }
+}
 
 // Enforce makes the garbage collector keep the process within the budget until stop is called. Without a limit, the
 // collector lets the heap grow to twice its live size.
@@ -38,7 +48,7 @@ var enforced = struct {
 // would run constantly and use half the CPU. So Enforce raises the limit along with the live heap, and logs a
 // warning. If the program has its own limit, such as GOMEMLIMIT, Enforce leaves it alone and only warns.
 //
-// Below the limit, Enforce keeps garbage in proportion to the cost of collecting it (see percentFor), unless the program has
+// Below the limit, Enforce keeps garbage in proportion to the cost of collecting it (see garbageByCost), unless the program has
 // its own limit or its own GOGC.
 func (b Budget) Enforce(log zerolog.Logger) (stop func()) {
 	adjust(int64(b))
@@ -66,7 +76,7 @@ func adjust(change int64) (total, limit int64) {
 	heap := readHeap()
 	if enforced.total > 0 {
 		limit = limitFor(enforced.total, heap.live, heap.overhead)
-		percent = percentFor(heap.live, heap.scannable)
+		percent = percentFor(heap.live, enforced.garbageFor(heap.scannable))
 	}
 	if ownLimit() > 0 {
 		return enforced.total, limit
@@ -80,14 +90,16 @@ func adjust(change int64) (total, limit int64) {
 	return enforced.total, limit
 }
 
-// percentFor returns the GOGC for a live heap, of which scannable bytes may contain pointers.
+// garbageByCost returns the garbage to allow for a heap of which scannable bytes may contain pointers.
 //
 // By default, Go allows as much garbage as there is live memory, on the assumption that a larger heap takes longer to mark.
 // But most of an app's heap is its stores' write buffers, which have no pointers and cost almost nothing to mark. With 1 GiB
 // of them, the default would take another GiB and save little time. So the garbage is limited to twice the scannable memory.
 // Marking then costs at most half as much per allocated byte as it does in a program whose heap is full of pointers.
-func percentFor(live, scannable int64) int {
-	garbage := max(2*scannable, harmlessGarbage)
+func garbageByCost(scannable int64) int64 { return max(2*scannable, harmlessGarbage) }
+
+// percentFor returns the GOGC that allows a live heap about so much garbage.
+func percentFor(live, garbage int64) int {
 	return int(min(max(100*garbage/max(live, 1), lowestPercent), defaultPercent))
 }
 
