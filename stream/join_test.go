@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -143,6 +145,81 @@ func TestStreamJoinOutlivesItsProcess(t *testing.T) {
 		}
 	}
 	app.stopped()
+}
+
+// A left join's index is retired while the join is an inner one, so it misses both the new records and the rescale.
+func TestWaitingRecordsOutliveOtherKindsAndRescales(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	orders := c.topic("orders", 1)
+	payments := c.topic("payments", 1)
+	out := c.topic("out", 1)
+	build := func(isLeft bool) *topology.Plan {
+		text := func(name string) topology.Topic[string, string] {
+			return topology.NewTopic(name, serde.String, serde.String)
+		}
+		top := topology.New()
+		placed, paid := top.From(text(orders)), top.From(text(payments))
+		within := topology.Within(time.Minute)
+		if isLeft {
+			placed.LeftJoin("join", paid, within, func(a, b string, _ bool) string { return a + b }).To(text(out))
+		} else {
+			placed.Join("join", paid, within, func(a, b string) string { return a + b }).To(text(out))
+		}
+		p, err := top.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+	const keys = 16
+	records := func(name, value string, at time.Duration) (list []plan.Record) {
+		for n := range keys {
+			list = append(list, plan.Record{Key: fmt.Append(nil, name, n), Value: []byte(value), Timestamp: at.Milliseconds()})
+		}
+		return list
+	}
+	results := c.reader(out)
+	unpaid := map[string]int{}
+	// run processes unpaid orders, followed by pairs that show when each task has got past them.
+	run := func(isLeft bool, name string, at time.Duration) {
+		app := c.start(build(isLeft), nil)
+		app.reach(stream.Running)
+		c.produce(orders, slices.Concat(records(name, "unpaid", at), records("paid-"+name, "a", at))...)
+		c.produce(payments, records("paid-"+name, "b", at)...)
+		pairs := 0
+		results.until("the pairs", func(r plan.Record) bool {
+			if string(r.Value) == "unpaid" {
+				unpaid[string(r.Key)]++
+			} else {
+				pairs++
+			}
+			return pairs == keys
+		})
+		app.stopped()
+	}
+	rescale := func(isLeft bool, partitions int32) {
+		config := stream.Config{AppID: c.prefix + "app", Bootstrap: []string{c.addr}}
+		if _, err := admin.Rescale(t.Context(), build(isLeft), config, admin.RescaleOptions{Partitions: partitions, AddToInputs: true}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run(true, "left", time.Hour)
+	run(false, "inner", time.Hour+time.Second)
+	rescale(false, 2)
+	run(true, "again", time.Hour+2*time.Second)
+	rescale(true, 4)
+	run(true, "last", 2*time.Hour)
+
+	want := map[string]int{}
+	for _, name := range []string{"left", "inner", "again"} {
+		for _, r := range records(name, "", 0) {
+			want[string(r.Key)] = 1
+		}
+	}
+	if !maps.Equal(unpaid, want) {
+		t.Errorf("the unpaid orders are %v, want %v", unpaid, want)
+	}
 }
 
 // Tables of different numbers of partitions are joined by a foreign key, and their groups

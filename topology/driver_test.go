@@ -284,6 +284,8 @@ type fakeStore struct {
 	gets, puts    int
 	deletes, cuts int
 	scans, bytes  int
+	// scanned is the size of all values that scans have visited.
+	scanned int
 }
 
 func newFakeStore() *fakeStore { return &fakeStore{values: map[string][]byte{}} }
@@ -336,6 +338,7 @@ func (s *fakeStore) Scan(from, to []byte, reverse bool, fn func(key, value []byt
 		if reverse {
 			key = s.keys[last-1-n]
 		}
+		s.scanned += len(s.values[key])
 		if !fn([]byte(key), s.values[key]) {
 			break
 		}

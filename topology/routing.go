@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/operator/join"
 	"github.com/leatlog/leat/topology/internal/operator/processor"
 	"github.com/leatlog/leat/topology/internal/operator/window"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -29,13 +30,22 @@ func (t *Topology) routings(g *graph.Graph, part *graph.SubTopology) map[string]
 	for _, id := range part.Stores {
 		n := g.Nodes[id]
 		all[n.Store.Name] = t.routing(g, n, n.Routing.Owner)
-		if index := n.IndexStore(); index != nil && n.TTL.MS != 0 {
-			all[index.Name] = t.routing(g, n, timers.IndexOwner)
-		} else if index != nil {
-			all[index.Name] = t.routing(g, n, window.IndexOwner)
+		if index := n.IndexStore(); index != nil {
+			all[index.Name] = t.routing(g, n, indexOwner(n))
 		}
 	}
 	return all
+}
+
+// indexOwner returns the [plan.RowOwner] for a node's index store.
+func indexOwner(n *graph.Node) plan.RowOwner {
+	switch {
+	case n.TTL.MS != 0:
+		return timers.IndexOwner
+	case n.Windows.Kind == plan.JoinWindows:
+		return join.IndexOwner
+	}
+	return window.IndexOwner
 }
 
 // routing determines how a rescale assigns the rows in one of n's stores to tasks, or why it can't.

@@ -184,6 +184,102 @@ func TestLeftJoinKeepsItsCacheLimitWhenTheWatermarkJumps(t *testing.T) {
 	}
 }
 
+// loseIndexes restarts the tasks with empty index stores, as after an upgrade from Leat 0.2.
+func (d *driver) loseIndexes() {
+	for _, task := range d.tasks {
+		for name := range task.stores {
+			if strings.HasSuffix(name, plan.IndexSuffix) {
+				task.stores[name] = newFakeStore()
+			}
+		}
+	}
+	d.restart()
+}
+
+// newOuterJoinDriver runs an outer join in which the first stream waits for 2 seconds, and the second for 1.
+func newOuterJoinDriver(t *testing.T) *driver {
+	top := topology.New()
+	top.From(left).OuterJoin("pairs", top.From(right), topology.Within(time.Second).After(2*time.Second),
+		func(a string, _ bool, b string, _ bool) string { return (a + b)[:1] }).
+		To(topology.NewTopic("out", serde.String, serde.String))
+	return newDriver(t, top)
+}
+
+func TestOuterJoinReadsLittleAtAStart(t *testing.T) {
+	const keys, size = 500, 100 << 10
+	d := newOuterJoinDriver(t)
+	var want []string
+	for n := range keys {
+		key := fmt.Sprintf("%03d", n)
+		d.send("left", rec(key, strings.Repeat("a", size), 1))
+		want = append(want, "out: "+key+"=a @1")
+	}
+	d.commit()
+	store := d.tasks[0].stores["pairs"]
+	store.scanned = 0
+	d.restart()
+	d.send("right", rec("other", "X", 2001))
+	d.expect()
+	if store.scanned > keys*size/10 {
+		t.Errorf("the join has scanned %d bytes, want at most a tenth of %d", store.scanned, keys*size)
+	}
+	d.send("right", rec("other", "X", 2002))
+	d.expect(want...)
+}
+
+// Unmatched records are emitted by deadline, then by timestamp, and then by key. That also holds if the index is filled from the
+// store, and the task restarts after each step.
+func TestOrderOfUnmatchedRecords(t *testing.T) {
+	keys := []string{"", "\x00", "k", "k\x00", "k\x00a", "k\x01", "ka"}
+	padding := strings.Repeat(".", 20<<10)
+	var want []string
+	for _, result := range []string{"B @1009", "a @10", "B @1010", "a @11"} {
+		for _, key := range keys {
+			if result[0] == 'B' {
+				key = "second " + key
+			}
+			want = append(want, "out: "+key+"="+result)
+		}
+	}
+	for _, losesIndex := range []bool{false, true} {
+		d := newOuterJoinDriver(t)
+		for _, at := range []int64{10, 11, 1009, 1010} {
+			for _, key := range slices.Backward(keys) {
+				if at < 1000 {
+					d.send("left", rec(key, "a"+padding, at))
+				} else {
+					d.send("right", rec("second "+key, "B"+padding, at))
+				}
+			}
+		}
+		d.commit()
+		if losesIndex {
+			d.indexWithRestarts(len(want))
+		}
+		d.send("left", rec("last", "z", 5000))
+		d.expect(want...)
+	}
+}
+
+// indexWithRestarts empties the index of the join "pairs", and restarts the task after each step that fills it.
+func (d *driver) indexWithRestarts(entries int) {
+	d.loseIndexes()
+	index := d.tasks[0].stores["pairs"+plan.IndexSuffix]
+	d.interrupted = true
+	defer func() { d.interrupted = false }()
+	steps := 0
+	for ; len(index.keys) <= entries; steps++ { // one more row holds the coverage
+		if err := d.tasks[0].processor.Punctuate(); err != nil || steps > entries {
+			d.t.Fatalf("the index has %d rows after %d steps, error %v", len(index.keys), steps, err)
+		}
+		d.commit()
+		d.restart()
+	}
+	if steps < 2 {
+		d.t.Errorf("the index was filled in %d steps, want several", steps)
+	}
+}
+
 // joinModel computes the results of the joins above.
 type joinModel struct {
 	before, after, grace, now int64
@@ -249,7 +345,7 @@ func (m *joinModel) end() []string {
 	return m.results
 }
 
-// The results depend only on the records and their order, not on cache sizes, restarts and commits.
+// The results depend only on the records and their order, not on cache sizes, restarts, commits and the age of the index.
 func TestStreamStreamJoinsAgainstModel(t *testing.T) {
 	for seed := range slow.Rounds[uint64](12, 60) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -277,6 +373,9 @@ func TestStreamStreamJoinsAgainstModel(t *testing.T) {
 			case 1:
 				d.commit()
 				d.restart()
+			case 2:
+				d.commit()
+				d.loseIndexes()
 			}
 		}
 		// Far past every window but the last record's.
@@ -291,7 +390,8 @@ func TestStreamStreamJoinsAgainstModel(t *testing.T) {
 		}
 		for _, task := range d.tasks {
 			for name, store := range task.stores {
-				if rows := store.rows(); len(rows) > 1 {
+				isCoverage := func(key string) bool { return len(key) == 1 }
+				if rows := slices.DeleteFunc(store.rows(), isCoverage); len(rows) > 1 {
 					t.Errorf("seed %d: store %s keeps %v", seed, name, rows)
 				}
 			}

@@ -69,12 +69,12 @@ func (t TTL) String() string {
 	return fmt.Sprintf("%v of event time", duration(t.MS))
 }
 
-// Some stores have an index: a second store that orders the same rows differently. A TTL needs them by timestamp, while
-// session and sliding windows need them by key. For sliced windows, the index holds merged slices.
-//
 // TotalFormat is the format in which a Mean, or a Sum of floats, stores its values. Its Go type is internal.
 const TotalFormat = "total"
 
+// Some stores have an index: a second store that orders the same rows differently. A TTL and an outer join need them by
+// timestamp, while session and sliding windows need them by key. For sliced windows, the index holds merged slices.
+//
 // An index is named after its store, followed by IndexSuffix. IndexFormat is the format of its keys.
 const (
 	IndexSuffix = "-index"

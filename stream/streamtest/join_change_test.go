@@ -360,6 +360,28 @@ func TestANewFieldAndAMigratedTotalAreRolledBack(t *testing.T) {
 	}
 }
 
+// The rollback's rebuild continues from a snapshot of the join, in which the order from minute 100 is still waiting.
+func TestATotalOfUnpaidOrdersIsRolledBack(t *testing.T) {
+	totals := func(unit int64, opts ...topology.AggregateOption) *topology.Topology {
+		top := topology.New()
+		paidJoin{"left", 10, 10, 0}.add(top).GroupByKey().
+			Aggregate("total", func(sum int64, _ string) int64 { return sum + unit }, opts...).To(joinTotals)
+		return top
+	}
+	d := streamtest.New(t, totals(1))
+	sendAt(d, "a10 a100 Z100")
+	mustDeploy(t, d, totals(100, topology.Migrate(2, func(n int64) int64 { return 100 * n })))
+	sendAt(d, "a200 Z200")
+	if got := lastTotal(d, "a"); got != 200 {
+		t.Errorf("the migrated total is %d, want 200", got)
+	}
+	mustDeploy(t, d, totals(1))
+	sendAt(d, "z300 Z300")
+	if got := lastTotal(d, "a"); got != 3 {
+		t.Errorf("the total is %d after the rollback, want 3", got)
+	}
+}
+
 func TestARemovedFieldCannotReturnWithAnotherType(t *testing.T) {
 	type noted struct{ Cents, Note int64 }
 	type plain struct{ Cents int64 }

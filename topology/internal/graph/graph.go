@@ -348,15 +348,23 @@ func (n *Node) DurableName() string {
 	return n.Name
 }
 
-// IndexStore returns the auxiliary store in which a node tracks expiry times, window bounds or partial merges. It
-// returns nil if the node needs none. See plan.IndexSuffix.
+// IndexStore returns the auxiliary store in which a node tracks expiry times, window bounds, partial merges or unmatched
+// records. It returns nil if the node needs none. See plan.IndexSuffix.
 func (n *Node) IndexStore() *state.Spec {
-	windowsNeedIndex := n.Windows != nil &&
-		(n.Windows.Sliced || n.Windows.Kind == plan.SessionWindows || n.Windows.Kind == plan.SlidingWindows)
-	if n.TTL.MS == 0 && !windowsNeedIndex {
+	if n.TTL.MS == 0 && !needsIndex(n.Windows) {
 		return nil
 	}
 	return &state.Spec{Name: n.Store.Name + plan.IndexSuffix, InMemory: n.Store.InMemory, KeyFormat: plan.IndexFormat, ValueFormat: "none"}
+}
+
+func needsIndex(w *plan.Windows) bool {
+	switch {
+	case w == nil:
+		return false
+	case w.Kind == plan.JoinWindows:
+		return w.OnClose
+	}
+	return w.Sliced || w.Kind == plan.SessionWindows || w.Kind == plan.SlidingWindows
 }
 
 // Insert adds n between a node and some of its readers. That node becomes its Origin.

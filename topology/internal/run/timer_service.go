@@ -148,18 +148,19 @@ func (s *TimerService) bound(node int, b *Bounds) {
 // ClosingQueue is a [TimerQueue] whose timers close windows.
 type ClosingQueue interface {
 	// ClosesAt returns the event time that the operator reaches by firing its first timer, which must exist.
-	ClosesAt() int64
+	ClosesAt() (int64, error)
 }
 
 // isBeyondPin reports whether the queue's first timer would close a window that a rebuild must keep open (see
 // plan.Bounds.Pinned). It compares event times, because due times are too coarse: downstream of hourly windows, all
 // timers within an hour are due at the same watermark.
-func (q *rankedQueue) isBeyondPin() bool {
-	if q.bounds == nil {
-		return false
-	}
+func (q *rankedQueue) isBeyondPin() (bool, error) {
 	closing, ok := q.TimerQueue.(ClosingQueue)
-	return ok && closing.ClosesAt() > q.bounds.most
+	if !ok || q.bounds == nil {
+		return false, nil
+	}
+	closes, err := closing.ClosesAt()
+	return closes > q.bounds.most, err
 }
 
 // firstPassed returns the queue with the first timer that a watermark has passed, or nil, and that timer's due time.
@@ -176,7 +177,14 @@ func (s *TimerService) firstPassed(watermark int64) (first *rankedQueue, firstDu
 			return nil, Never, err
 		}
 		next = min(next, due)
-		if due < firstDue && due <= q.bounds.clamp(watermark) && !q.isBeyondPin() {
+		if due >= firstDue || due > q.bounds.clamp(watermark) {
+			continue
+		}
+		isHeld, err := q.isBeyondPin()
+		if err != nil {
+			return nil, Never, err
+		}
+		if !isHeld {
 			first, firstDue = q, due
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
@@ -321,8 +322,8 @@ func (c *comparison) seeds(replayed []*ManifestOperator) Seeds {
 		retired.Name = s.Name + ".retired"
 		b := plan.Backfill{Generation: plan.FirstGeneration, Store: o.Store, Previous: retired, CopiesTo: s.Name}
 		if c.leavesSnapshot(s.Name) { // the copy that the app will adopt has taken the store's name
-			b.Store = plan.ScratchStore(s.Name)
-			b.CopiesTo = b.Store
+			b.Store = plan.ScratchStore(o.Store)
+			b.CopiesTo = b.Store + strings.TrimPrefix(s.Name, o.Store) // an index keeps its suffix
 		}
 		seeds.Copies = append(seeds.Copies, b)
 		if began := c.old.entryOfPrevious(o.Store).MissedUntil; c.new.hasWindows(&s) && began != plan.NoTime {

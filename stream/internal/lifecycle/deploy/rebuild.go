@@ -143,7 +143,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 			c.fillIn(r, s, &replacement{catchesUp: true, missingUntil: c.old.entryOfPrevious(o.Store).MissedUntil})
 			r.LacksInput = true
 			last = append(last, o.Name)
-		case action == StartEmpty && slices.Contains(c.old.InternalTopics(), s.Changelog):
+		case action == StartEmpty && slices.Contains(c.old.InternalTopics(), s.Changelog), c.hasMissedRescale(s):
 			s.setRebuild(c.new.App, emptyID)
 			c.replacements[s.Name] = &replacement{isEmpty: true}
 		}
@@ -194,6 +194,13 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	r.LoadFirst = c.loadFirst
 	r.Seeds = c.seeds(replayed)
 	return r
+}
+
+// hasMissedRescale reports whether a store is an index that returns, and whose retired changelog has too few partitions. Such an
+// index can start empty, because its operator fills it from the main store.
+func (c *Change) hasMissedRescale(s *ManifestStore) bool {
+	was := find(c.old.RetiredStores, s.Name)
+	return s.isIndex() && was != nil && was.Partitions < s.Partitions
 }
 
 // fillIn gives a store a new changelog, which a rebuild fills.

@@ -25,8 +25,12 @@ func (c *comparison) takeSnapshots(r *Rebuild) {
 		if was == nil || now == nil || !isBounded || !now.isReplaceable() || c.decisions[o.Store].Action != Keep {
 			continue
 		}
-		c.isMigrated[now.Name] = true
-		c.fillIn(r, now, &replacement{leavesSnapshot: true})
+		for i := range c.new.Stores {
+			if s := &c.new.Stores[i]; s.Operator == now.Operator { // a left or outer join also has an index
+				c.isMigrated[s.Name] = true
+				c.fillIn(r, s, &replacement{leavesSnapshot: true})
+			}
+		}
 	}
 }
 

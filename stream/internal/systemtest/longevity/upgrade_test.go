@@ -39,33 +39,46 @@ var noon = time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
 // 0.2-after-0.1.zip has the data of 0.1 after 0.2 has run each app for a few seconds without new input, and has then saved
 // it. So it contains what 0.2 leaves unconverted, such as the rollup's cells.
 func TestUpgrade(t *testing.T) {
+	upgrade{dir: "testdata", apps: apps, begin: (*site).begin, finish: (*site).finish}.test(t)
+}
+
+// upgrade is a test whose first half is run by a release, which leaves its data in dir.
+type upgrade struct {
+	dir           string
+	apps          []string
+	begin, finish func(*site)
+}
+
+func (u upgrade) test(t *testing.T) {
 	if *release != "" {
-		writeData(t, filepath.Join("testdata", *release+".zip"))
+		u.writeData(t, filepath.Join(u.dir, *release+".zip"))
 	}
-	files, _ := filepath.Glob("testdata/*.zip")
+	files, _ := filepath.Glob(filepath.Join(u.dir, "*.zip"))
 	if len(files) == 0 {
-		t.Fatal("testdata has no data of a release")
+		t.Fatalf("%s has no data of a release", u.dir)
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file)+"/directories", func(t *testing.T) {
 			t.Parallel()
-			newSite(t, extract(t, file)).finish()
+			u.finish(newSite(t, extract(t, file)))
 		})
 		t.Run(filepath.Base(file)+"/changelogs", func(t *testing.T) {
 			t.Parallel()
 			dir := extract(t, file)
 			must(t, os.RemoveAll(filepath.Join(dir, "apps")))
-			newSite(t, dir).finish()
+			u.finish(newSite(t, dir))
 		})
 		t.Run(filepath.Base(file)+"/savepoints", func(t *testing.T) {
 			t.Parallel()
 			dir := extract(t, file)
 			s := newSite(t, t.TempDir())
-			for _, app := range apps {
+			for _, app := range u.apps {
 				must(t, s.command(t.Context(), app, "--restore", filepath.Join(dir, "savepoints", app), "--yes"))
 			}
-			s.expectProtectedEvents()
-			s.finish()
+			if slices.Contains(u.apps, "service") {
+				s.expectProtectedEvents()
+			}
+			u.finish(s)
 		})
 	}
 }
@@ -79,11 +92,11 @@ func extract(t *testing.T, file string) (dir string) {
 	return dir
 }
 
-func writeData(t *testing.T, file string) {
+func (u upgrade) writeData(t *testing.T, file string) {
 	dir := t.TempDir()
 	s := newSite(t, dir)
-	s.begin()
-	for _, app := range apps {
+	u.begin(s)
+	for _, app := range u.apps {
 		must(t, s.command(t.Context(), app, "--save", filepath.Join(dir, "savepoints", app)))
 	}
 	s.broker.Stop()
@@ -123,6 +136,8 @@ func (s *site) command(ctx context.Context, app string, arguments ...string) err
 	switch app {
 	case "job":
 		p = program.New(app, job())
+	case "joins":
+		p = program.New(app, joins())
 	case "service":
 		p = program.New(app, service(newAccounts(forever)))
 	default:

@@ -87,7 +87,7 @@ func readOwed(previous run.Previous, clockKey []byte, secondWaits bool) (owed ma
 	firstEnd = run.Never
 	err = previous.Scan(nil, clockKey, false, func(key, row []byte) bool {
 		_, raw, _ := statekey.SplitWindowKey(key)
-		eachWithoutPartner(row[min(len(row), stores.TimestampSize):], func(timestamp int64, isSecond bool) {
+		for timestamp, isSecond := range withoutPartner(row) {
 			wait := previous.Windows.AfterMS
 			if isSecond {
 				wait = previous.Windows.BeforeMS
@@ -95,14 +95,14 @@ func readOwed(previous run.Previous, clockKey []byte, secondWaits bool) (owed ma
 			end := timestamp + max(0, wait)
 			wasEmitted := end < clock.Closed
 			if wasEmitted || (isSecond && !secondWaits) {
-				return
+				continue
 			}
 			firstEnd = min(firstEnd, end)
 			if owed[string(raw)] == nil {
 				owed[string(raw)] = map[owedRecord]bool{}
 			}
 			owed[string(raw)][owedRecord{timestamp, isSecond}] = true
-		})
+		}
 		return true
 	})
 	return owed, firstEnd, err

@@ -7,14 +7,14 @@ import (
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
 
-// maxCountedBytes is how much of its store an inner join reads when it is opened. It needs the rows only to count the records
-// that have no partner yet, and that statistic must not make a restart as slow as the state is large. The count leaves out
-// the remaining rows.
+// maxCountedBytes is how much of its store a join reads when it is opened. It needs the rows only to count the records
+// that it will drop unless they find a partner, and that statistic must not make a restart as slow as the state is large.
+// The count leaves out the remaining rows.
 const maxCountedBytes = 4 << 20
 
 var errEnoughRows = errors.New("the scan has read enough rows")
 
-// Open reads the clock row, the buckets and the terms. A left or outer join also reads all records that wait for a partner.
+// Open reads the clock row, the buckets, the terms and the coverage of the index.
 func (j *streamJoiner[K, A, B, R]) Open() error {
 	if err := j.openBuckets(&j.cache); err != nil {
 		return err
@@ -22,21 +22,27 @@ func (j *streamJoiner[K, A, B, R]) Open() error {
 	if err := j.openTerms(); err != nil {
 		return err
 	}
+	if j.unmatched != nil {
+		if err := j.unmatched.coverage.Open(); err != nil {
+			return err
+		}
+	}
 	j.firstKept = j.cache.Clock.Cutoff() + 1
 	read := 0
 	for from := []byte(nil); ; {
 		err := stores.EachRow(j.cache.I, j.cache.Operator, j.cache.Store, from, j.cache.Clock.Key, func(key, stored []byte) error {
-			start, raw, _ := statekey.SplitWindowKey(key)
+			start, _, _ := statekey.SplitWindowKey(key)
 			if len(j.cache.Pages) == 0 || j.cache.Pages[len(j.cache.Pages)-1].Start != start {
 				j.cache.Pages = append(j.cache.Pages, stores.NewPage(start, false))
 				j.lastRow = start
 			}
 			read += len(key) + len(stored)
-			if read > maxCountedBytes && !j.spec.emitsUnmatched() { // only the pages are still needed, so skip to the next one
+			if read > maxCountedBytes { // only the pages are still needed, so skip to the next one
 				from = statekey.WindowKey(nil, start+1, nil)
 				return errEnoughRows
 			}
-			return j.noteWaiting(start, raw, stored)
+			j.countPendingDrops(start, stored)
+			return nil
 		})
 		if !errors.Is(err, errEnoughRows) {
 			return err
@@ -44,22 +50,11 @@ func (j *streamJoiner[K, A, B, R]) Open() error {
 	}
 }
 
-// noteWaiting counts or schedules the records in a stored row that have no partner yet.
-func (j *streamJoiner[K, A, B, R]) noteWaiting(start int64, raw, stored []byte) error {
-	first, second := withoutPartner(stored[min(len(stored), stores.TimestampSize):])
-	if j.first.only == nil && !j.hasExpired(start) {
-		j.pendingDrops[start] += first
+// countPendingDrops counts the records in a stored row that will be dropped unless they find a partner.
+func (j *streamJoiner[K, A, B, R]) countPendingDrops(start int64, stored []byte) {
+	for _, isSecond := range withoutPartner(stored) {
+		if j.dropsUnmatched(isSecond) && !j.hasExpired(start) {
+			j.pendingDrops[start]++
+		}
 	}
-	if j.second.only == nil && !j.hasExpired(start) {
-		j.pendingDrops[start] += second
-	}
-	if !j.spec.emitsUnmatched() {
-		return nil
-	}
-	_, err := j.cache.Decode(&j.spare, stored)
-	if err == nil {
-		await(j, &j.first, j.spare.Value, start, string(raw))
-		await(j, &j.second, j.spare.Value, start, string(raw))
-	}
-	return j.cache.Broken(err)
 }

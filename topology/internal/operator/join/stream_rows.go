@@ -2,12 +2,11 @@ package join
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -196,47 +195,21 @@ func StreamValues(first, second run.Format) plan.Rewriter {
 	}
 }
 
-// withoutPartner counts each stream's unmatched records in an encoded row.
-func withoutPartner(row []byte) (first, second int) {
-	eachWithoutPartner(row, func(_ int64, isSecond bool) {
-		if isSecond {
-			second++
-		} else {
-			first++
+// withoutPartner yields the timestamp of each unmatched record in a stored row, and whether the record is from the second stream.
+// It doesn't decode the values, and stops early if the row is truncated.
+func withoutPartner(stored []byte) iter.Seq2[int64, bool] {
+	return func(yield func(timestamp int64, isSecond bool) bool) {
+		if len(stored) < stores.TimestampSize+4 {
+			return
 		}
-	})
-	return first, second
-}
-
-// eachWithoutPartner visits the unmatched records in an encoded row, without decoding their values. It stops early if
-// the row is truncated.
-func eachWithoutPartner(row []byte, visit func(timestamp int64, isSecond bool)) {
-	if len(row) < 4 {
-		return
-	}
-	ofFirst := int(binary.BigEndian.Uint32(row))
-	rest := row[4:]
-	for n, ok := 0, true; ok && len(rest) >= joinRecordHeader; n++ {
-		if alone := rest[8] == 0; alone {
-			visit(int64(binary.BigEndian.Uint64(rest)), n >= ofFirst)
+		ofFirst := int(binary.BigEndian.Uint32(stored[stores.TimestampSize:]))
+		rest := stored[stores.TimestampSize+4:]
+		for n, ok := 0, true; ok && len(rest) >= joinRecordHeader; n++ {
+			isAlone := rest[8] == 0
+			if isAlone && !yield(int64(binary.BigEndian.Uint64(rest)), n >= ofFirst) {
+				return
+			}
+			_, rest, ok = stores.CutSized(rest[9:])
 		}
-		_, rest, ok = stores.CutSized(rest[9:])
 	}
-}
-
-// dueRecord identifies the records that share a key, stream and timestamp. Any of them that are still unmatched are
-// emitted when event time passes the deadline.
-type dueRecord struct {
-	deadline, timestamp int64
-	second              bool // the records belong to the second stream
-	// start and raw identify the row that holds the records.
-	start int64
-	raw   string
-}
-
-func (d dueRecord) Before(other dueRecord) bool {
-	if order := cmp.Or(cmp.Compare(d.deadline, other.deadline), cmp.Compare(d.timestamp, other.timestamp)); order != 0 || d.second != other.second {
-		return order < 0 || (order == 0 && other.second)
-	}
-	return cmp.Or(strings.Compare(d.raw, other.raw), cmp.Compare(d.start, other.start)) < 0
 }

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/minheap"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -65,8 +64,8 @@ type streamJoiner[K, A, B, R any] struct {
 	// overflow locates the last row of each key that has several rows in a bucket, as an offset in milliseconds from the
 	// first row.
 	overflow map[fullKey]int64
-	// due holds the records that will be emitted unmatched unless a partner arrives in time.
-	due minheap.Heap[dueRecord]
+	// unmatched is nil in an inner join.
+	unmatched *unmatchedIndex
 	// pendingDrops counts the records that will be dropped unless they find a partner, as in an inner join. It is keyed
 	// by row start, because the drops are reported when those rows expire.
 	pendingDrops map[int64]int
@@ -133,6 +132,7 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 	j.second.encode = j.second.in.ValueEncoder(n.Inputs[1])
 	i.Register(j)
 	if spec.emitsUnmatched() {
+		j.unmatched = j.newIndex()
 		i.Timers.Add(j, n, 0)
 		i.AddRowSource(n, j)
 	}
@@ -227,10 +227,9 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if !joined && s.only == nil {
 		j.pendingDrops[e.Page.Start]++
 	} else if !joined {
-		deadline := j.deadline(r.Time.UnixMilli(), s.second)
-		j.due.Push(dueRecord{deadline, r.Time.UnixMilli(), s.second, e.Page.Start, e.Raw})
-		if j.due[0].deadline == deadline {
-			i.Timers.Announce(j.cache.Clock.When(deadline + 1))
+		i.Timers.Announce(j.cache.Clock.When(j.deadline(record.timestamp, s.second) + 1))
+		if err := j.unmatched.add(waitingRecords{record.timestamp, s.second, e.Page.Start, j.raw}); err != nil {
+			return err
 		}
 	}
 	if j.cache.Full() {
@@ -245,34 +244,6 @@ func (j *streamJoiner[K, A, B, R]) cell(e *stores.Entry) *stores.Cell[K, *joinRo
 }
 
 func (j *streamJoiner[K, A, B, R]) Figures() plan.CacheFigures { return j.cache.Figures() }
-
-// Follow implements run.Timed. The clock marks which unmatched records have been emitted, so it must not advance past
-// the deadline of a record that is still waiting.
-func (j *streamJoiner[K, A, B, R]) Follow(watermark int64) {
-	time := j.cache.Clock.TimeAt(watermark)
-	if len(j.due) > 0 {
-		time = min(time, j.due[0].deadline)
-	}
-	j.cache.Clock.SkipTo(time)
-}
-
-// Hold implements run.Timed.
-func (j *streamJoiner[K, A, B, R]) Hold(w plan.Watermark) plan.Watermark {
-	return run.HoldForTimers(j, w)
-}
-
-// HasOpen implements run.Closing.
-func (j *streamJoiner[K, A, B, R]) HasOpen() bool { return len(j.due) > 0 }
-
-// EmitOpen implements run.Closing.
-func (j *streamJoiner[K, A, B, R]) EmitOpen() error {
-	for len(j.due) > 0 {
-		if err := j.Fire(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // rowFor returns the row to which a record of the current key is added: the first row in its bucket that isn't full.
 // Overflow rows are stored 1 ms apart, so a bucket can run out of them. Its last row then takes all remaining records.
@@ -338,6 +309,8 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 			if !partner.joined {
 				if !s.partnersWait {
 					j.pendingDrops[p.Start]--
+				} else if err := j.unmatched.remove(waitingRecords{partner.timestamp, !s.second, p.Start, j.raw}); err != nil {
+					return false, false, err
 				}
 				partner.joined = true
 				changed = true
@@ -358,62 +331,11 @@ func joinPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide
 	return joined, missed, nil
 }
 
-// await adds a row's unmatched records to j.due.
-func await[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], rows *joinRows[A, B], start int64, raw string) {
-	if s.only == nil {
-		return
-	}
-	for _, r := range *s.mine(rows) {
-		// Skip records whose deadline has passed, because they were emitted before the last flush.
-		if !r.joined && !j.isClosed(r.timestamp, s.second) {
-			j.due.Push(dueRecord{j.deadline(r.timestamp, s.second), r.timestamp, s.second, start, raw})
-		}
-	}
-}
-
-// Punctuate implements run.Stateful.
-func (j *streamJoiner[K, A, B, R]) Punctuate() error { return nil }
-
-// Due implements run.TimerQueue. Unmatched records are emitted by timers, which keeps them in order with the joined
-// pairs.
-func (j *streamJoiner[K, A, B, R]) Due() (int64, error) {
-	if len(j.due) == 0 {
-		return run.Never, nil
-	}
-	return j.cache.Clock.When(j.ClosesAt()), nil
-}
-
-// ClosesAt implements run.ClosingQueue.
-func (j *streamJoiner[K, A, B, R]) ClosesAt() int64 { return j.due[0].deadline + 1 }
-
-// Fire implements run.TimerQueue. It emits all records that share the earliest deadline, because the clock can't
-// represent partial progress within one deadline.
-func (j *streamJoiner[K, A, B, R]) Fire() error {
-	deadline := j.due[0].deadline
-	j.cache.Clock.SkipTo(deadline + 1)
-	for len(j.due) > 0 && j.due[0].deadline == deadline {
-		d := j.due.Pop()
-		for len(j.due) > 0 && j.due[0] == d { // emitAlone emits all of these records at once
-			j.due.Pop()
-		}
-		var err error
-		if d.second {
-			err = emitAlone(j, &j.second, d)
-		} else {
-			err = emitAlone(j, &j.first, d)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// emitAlone emits the records identified by d that are still unmatched. To avoid rewriting their row, it leaves them
+// emitAlone emits the records identified by w that are still unmatched. To avoid rewriting their row, it leaves them
 // in place until the row expires. The clock shows that they have been emitted.
-func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], d dueRecord) error {
-	p := j.cache.PageAt(d.start)
-	e := p.Entries[d.raw]
+func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], w waitingRecords) error {
+	p := j.cache.PageAt(w.start)
+	e := p.Entries[string(w.raw)]
 	if e == nil {
 		if j.cache.Full() { // a watermark jump can make every row due, so keep the cache within its limit
 			if err := j.relieve(); err != nil {
@@ -421,7 +343,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 			}
 		}
 		var err error
-		if e, err = j.cache.FindEncoded(p, []byte(d.raw)); err != nil {
+		if e, err = j.cache.FindEncoded(p, w.raw); err != nil {
 			return err
 		}
 	}
@@ -431,14 +353,14 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 		return nil
 	}
 	var side int64
-	if d.second {
+	if w.isSecond {
 		side = 1
 	}
-	for _, r := range between(*s.mine(rows), d.timestamp, d.timestamp) {
+	for _, r := range between(*s.mine(rows), w.timestamp, w.timestamp) {
 		if r.joined {
 			continue
 		}
-		j.cache.I.Stamp = j.cache.Clock.Closing(d.deadline+1, d.raw, d.timestamp, side)
+		j.cache.I.Stamp = j.cache.Clock.Closing(j.deadline(w.timestamp, w.isSecond)+1, e.Raw, w.timestamp, side)
 		if err := emitUnmatched(j, s, key, r); err != nil {
 			return err
 		}
@@ -481,5 +403,8 @@ func (j *streamJoiner[K, A, B, R]) Flush() error {
 	if err := run.InOrder(j.flushRows, j.flushTerms); err != nil {
 		return err
 	}
-	return j.flushBuckets(&j.cache)
+	if err := j.flushBuckets(&j.cache); err != nil || j.unmatched == nil {
+		return err
+	}
+	return j.unmatched.coverage.Flush()
 }

@@ -1,7 +1,6 @@
 package stores
 
 import (
-	"bytes"
 	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -16,35 +15,28 @@ import (
 // An index store has one entry per row, dated at or before the row's timestamp. Renewing a row doesn't touch the
 // index. When an entry comes due, it either removes its row, or is rescheduled for the row's current timestamp.
 //
-// A TTL can be added or removed at any restart, so the index may be missing rows. Each commit therefore records how
-// much of the table the index covers. If that record isn't from the latest commit, the task scans the table
-// incrementally and adds the missing entries.
-//
-//	| 'm' |  ->  | commit (8) |                          the index is complete
-//	| 'm' |  ->  | commit (8) | 0 (1) | key of a row |   it is complete before that row
-//
-// A rebuild's commit numbers mean nothing to the app that adopts its stores. So a rebuild records the fingerprint of the
-// table's last changelog record instead, which saves the app a scan of the whole table at the cutover.
+// A TTL can be added or removed at any restart, so a [timers.Coverage] adds the entries that the index is missing.
 type expiry struct {
-	cache *KeyValueCache
-	node  *graph.Node
-	ttl   plan.TTL
-	index timers.KeyedIndex
+	cache    *KeyValueCache
+	node     *graph.Node
+	ttl      plan.TTL
+	index    timers.KeyedIndex
+	coverage *timers.Coverage
 	// known caches the time of each key's index entry, to avoid a read on every write. knownBytes is the cache's size.
 	known      map[string]int64
 	knownBytes int
-	// unread is the first table key that hasn't been indexed yet, or nil if the index is complete.
-	unread []byte
 	// clock is nil for an event-time TTL.
 	clock *run.Clock
 	// position is nil for a wall-time TTL, and for a processor's store, which emits nothing.
 	position *run.ExpiryPosition
 }
 
-var coverageKey = []byte{'m'}
+const coverageName = 'm'
 
 func newExpiry(c *KeyValueCache, n *graph.Node) *expiry {
-	return &expiry{cache: c, node: n, ttl: n.TTL, index: timers.KeyedIndex{Index: timers.NewIndex(c.I, n.Name, n.IndexStore().Name)}, known: map[string]int64{}}
+	x := &expiry{cache: c, node: n, ttl: n.TTL, index: timers.KeyedIndex{Index: timers.NewIndex(c.I, n.Name, n.IndexStore().Name)}, known: map[string]int64{}}
+	x.coverage = timers.NewCoverage(x.index.Index, coverageName, c.Store, x.trackRow)
+	return x
 }
 
 // expired reports whether a row with this timestamp has expired. In event time, a row expires once its timer's turn
@@ -59,45 +51,14 @@ func (x *expiry) expired(timestamp int64) bool {
 }
 
 // Open determines how much of the table the index covers.
-func (x *expiry) Open() error {
-	coverage, err := x.index.Get(coverageKey, 8)
-	if err != nil {
-		return err
-	}
-	switch {
-	case coverage == nil, !x.isLatest(timers.NumberAt(coverage, 0)):
-		x.unread = []byte{}
-	case len(coverage) > 8:
-		x.unread = coverage[9:]
-	}
-	return nil
-}
+func (x *expiry) Open() error { return x.coverage.Open() }
 
-// currentCommit identifies the commit that is being prepared.
-func (x *expiry) currentCommit() int64 {
-	ctx := x.cache.I.Ctx
-	if ctx.IsRebuild() {
-		if fingerprint, found := x.tableFingerprint(); found {
-			return fingerprint
-		}
+// trackRow makes sure that the index has an entry for a stored row.
+func (x *expiry) trackRow(key, row []byte) error {
+	if len(row) < TimestampSize {
+		return x.cache.Broken(ErrTooShort)
 	}
-	return ctx.Commits()
-}
-
-// isLatest reports whether a result of currentCommit describes the table that the task has just opened.
-func (x *expiry) isLatest(commit int64) bool {
-	if fingerprint, found := x.tableFingerprint(); found && fingerprint == commit {
-		return true
-	}
-	return commit == x.cache.I.Ctx.Commits()-1
-}
-
-func (x *expiry) tableFingerprint() (_ int64, found bool) {
-	logged, ok := x.cache.Store.(interface{ Fingerprint() uint64 })
-	if !ok {
-		return 0, false
-	}
-	return int64(logged.Fingerprint()), logged.Fingerprint() != 0
+	return x.track(string(key), timers.NumberAt(row, 0))
 }
 
 // track makes sure that the index has an entry for a row.
@@ -133,8 +94,8 @@ func (x *expiry) Punctuate() error {
 }
 
 func (x *expiry) step() (worked bool, err error) {
-	if x.unread != nil {
-		return true, x.readRows()
+	if !x.coverage.IsComplete() {
+		return x.coverage.Extend()
 	}
 	if x.ttl.Wall || x.cache.eager {
 		return false, nil
@@ -144,7 +105,7 @@ func (x *expiry) step() (worked bool, err error) {
 
 // Due implements [run.TimerQueue].
 func (x *expiry) Due() (int64, error) {
-	if x.unread != nil { // an unindexed row may expire first, so make Fire finish the index now
+	if !x.coverage.IsComplete() { // an unindexed row may expire first, so make Fire finish the index now
 		return 0, nil
 	}
 	timestamp, err := x.index.Next()
@@ -157,8 +118,8 @@ func (x *expiry) Due() (int64, error) {
 // Fire removes the row for the earliest index entry, unless the row has been renewed. Rows are therefore removed in
 // order of timestamp and key.
 func (x *expiry) Fire() error {
-	if x.unread != nil {
-		return x.readRows()
+	if worked, err := x.coverage.Extend(); worked {
+		return err
 	}
 	timestamp, id, row, err := x.index.Pop()
 	if err != nil || row == nil {
@@ -202,35 +163,6 @@ func (x *expiry) Hold(w plan.Watermark) plan.Watermark {
 	return run.HoldForTimers(x, w)
 }
 
-// rowsPerStep is how many rows of the table are read before the task may commit.
-const rowsPerStep = 4096
-
-// readRows adds the next unread rows of the table to the index.
-func (x *expiry) readRows() error {
-	c := x.cache
-	from := x.unread
-	read := 0
-	var failed error
-	x.unread = nil
-	err := c.Store.Scan(from, nil, false, func(key, row []byte) bool {
-		read++
-		switch {
-		case read > rowsPerStep:
-			x.unread = bytes.Clone(key)
-		case len(row) < TimestampSize:
-			failed = c.Broken(ErrTooShort)
-		default:
-			failed = x.track(string(key), timers.NumberAt(row, 0))
-		}
-		return failed == nil && x.unread == nil
-	})
-	c.I.Timers.Announce(0)
-	if failed != nil {
-		return failed
-	}
-	return c.Broken(err)
-}
-
 // Flush removes any expired rows that the table's flush has just written, and records how much of the table the index
 // covers.
 func (x *expiry) Flush() error {
@@ -244,11 +176,7 @@ func (x *expiry) Flush() error {
 		}
 		x.position.Flushed(next)
 	}
-	coverage := timers.AppendNumber(nil, x.currentCommit())
-	if x.unread != nil {
-		coverage = append(append(coverage, 0), x.unread...)
-	}
-	return x.index.Put(coverageKey, coverage)
+	return x.coverage.Flush()
 }
 
 // expired reports whether a row with this timestamp should be treated as removed, even if it is still stored. In an

@@ -36,12 +36,17 @@ func TableOwner(kind state.Kind) plan.RowOwner {
 		case kind == state.KeyValue:
 			return run.KeyAfter(key, 0)
 		}
-		own, _, ok := statekey.SplitVersionKey([]byte{}, key)
-		if !ok {
-			return plan.Owner{}, plan.ErrRowLayout
-		}
-		return plan.Owner{Key: own}, nil
+		return VersionOwner(key)
 	}
+}
+
+// VersionOwner returns the owner of a key that [statekey.VersionKey] has built.
+func VersionOwner(key []byte) (plan.Owner, error) {
+	own, _, ok := statekey.SplitVersionKey([]byte{}, key)
+	if !ok {
+		return plan.Owner{}, plan.ErrRowLayout
+	}
+	return plan.Owner{Key: own}, nil
 }
 
 // isClockKey reports whether a store key belongs to the operator's clock or its other metadata, rather than to a record key.

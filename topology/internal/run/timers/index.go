@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/run"
 )
 
-// An Index keeps entries in time order. Timers, Delay, table expiry and the waiting join are built on it.
+// An Index keeps entries in time order. Timers, Delay, table expiry and the joins that wait are built on it.
 //
 // There can be far more entries than fit into memory, such as one for each open order from the past month. So entries
 // are rows in a store, and only the first few thousand keys are kept in memory. Setting a timer for next week then
@@ -24,6 +24,8 @@ type Index struct {
 	i                   *run.Instance
 	operator, storeName string
 	store               plan.Store
+	// prefix is the first byte of the entries' keys.
+	prefix byte
 
 	// head contains the key of every entry before bound. It may also contain duplicates and the keys of removed entries.
 	head  minheap.Heap[pendingKey]
@@ -32,10 +34,9 @@ type Index struct {
 
 const (
 	pendingPrefix = 't'
+	twinPrefix    = 'w'
 	keyPrefix     = 'k'
 	linkPrefix    = 'n'
-	// afterPending sorts after all entries. As the bound, it means that head is complete.
-	afterPending = pendingKey(pendingPrefix + 1)
 	// headKeys is the number of keys that an index loads at once. It keeps at most twice as many.
 	headKeys = 4096
 )
@@ -49,7 +50,10 @@ func (k pendingKey) due() int64 { return NumberAt([]byte(k[:9]), 1) }
 
 func (k pendingKey) id() []byte { return []byte(k[9:]) }
 
-func keyOfPending(due int64, id []byte) []byte { return append(numberKey(pendingPrefix, due), id...) }
+func (x *Index) keyOf(due int64, id []byte) []byte { return append(numberKey(x.prefix, due), id...) }
+
+// end returns a key that sorts after all entries. As the bound, it means that head is complete.
+func (x *Index) end() pendingKey { return pendingKey(rune(x.prefix + 1)) }
 
 // IDKey returns the store key for an auxiliary row that belongs to an ID.
 func IDKey(id []byte) []byte { return append([]byte{keyPrefix}, id...) }
@@ -63,7 +67,7 @@ func IndexOwner(key, _ []byte) (plan.Owner, error) {
 	case len(key) == 0:
 	case key[0] == keyPrefix:
 		return run.KeyAfter(key, 1)
-	case key[0] == pendingPrefix, key[0] == linkPrefix:
+	case key[0] == pendingPrefix, key[0] == twinPrefix, key[0] == linkPrefix:
 		return run.KeyAfter(key, 1+8)
 	case len(key) == 1:
 		return plan.Owner{All: true}, nil
@@ -95,7 +99,15 @@ func NumberAt(b []byte, at int) int64 { return int64(binary.BigEndian.Uint64(b[a
 
 // NewIndex returns the index in a store of an operator.
 func NewIndex(i *run.Instance, operator, store string) *Index {
-	return &Index{i: i, operator: operator, storeName: store, store: i.Ctx.Store(store), bound: pendingKey(pendingPrefix)}
+	return &Index{i: i, operator: operator, storeName: store, store: i.Ctx.Store(store), prefix: pendingPrefix, bound: pendingKey(pendingPrefix)}
+}
+
+// Twin returns a second, independent index in the same store. Its keys begin with 'w'.
+func (x *Index) Twin() *Index {
+	twin := NewIndex(x.i, x.operator, x.storeName)
+	twin.prefix = twinPrefix
+	twin.bound = pendingKey(twinPrefix)
+	return twin
 }
 
 // Broken wraps a store error with the operator's name.
@@ -124,7 +136,7 @@ func (x *Index) Put(key, row []byte) error {
 
 // Add adds an entry. due must not be negative, and row must not be nil.
 func (x *Index) Add(due int64, id, row []byte) error {
-	key := keyOfPending(due, id)
+	key := x.keyOf(due, id)
 	if pendingKey(key) < x.bound {
 		x.head.Push(pendingKey(key))
 	}
@@ -140,15 +152,15 @@ func (x *Index) Add(due int64, id, row []byte) error {
 }
 
 // Remove removes an entry.
-func (x *Index) Remove(due int64, id []byte) error { return x.Put(keyOfPending(due, id), nil) }
+func (x *Index) Remove(due int64, id []byte) error { return x.Put(x.keyOf(due, id), nil) }
 
 // Next returns the time of the earliest entry, or run.Never if there is none. The entry may turn out to have been
 // removed, so the time is a lower bound.
 func (x *Index) Next() (int64, error) {
-	if len(x.head) == 0 && x.bound != afterPending {
+	if len(x.head) == 0 && x.bound != x.end() {
 		head := x.head
-		bound := afterPending
-		err := x.store.Scan([]byte(x.bound), []byte(afterPending), false, func(key, _ []byte) bool {
+		bound := x.end()
+		err := x.store.Scan([]byte(x.bound), []byte(x.end()), false, func(key, _ []byte) bool {
 			if len(head) == headKeys {
 				bound = pendingKey(key)
 				return false
@@ -169,7 +181,7 @@ func (x *Index) Next() (int64, error) {
 }
 
 // Empty reports whether the index is known to be empty. It doesn't read the store, so false means "maybe not".
-func (x *Index) Empty() bool { return len(x.head) == 0 && x.bound == afterPending }
+func (x *Index) Empty() bool { return len(x.head) == 0 && x.bound == x.end() }
 
 // NextID returns the ID of the entry that Next found.
 func (x *Index) NextID() []byte { return x.head[0].id() }
@@ -178,7 +190,7 @@ func (x *Index) NextID() []byte { return x.head[0].id() }
 func (x *Index) Skip() { x.head.Pop() }
 
 // Row returns the row of an entry, or nil if there is none.
-func (x *Index) Row(due int64, id []byte) ([]byte, error) { return x.Get(keyOfPending(due, id), 0) }
+func (x *Index) Row(due int64, id []byte) ([]byte, error) { return x.Get(x.keyOf(due, id), 0) }
 
 // Pop removes and returns the entry that Next has found. row is nil if the entry was removed before.
 func (x *Index) Pop() (due int64, id, row []byte, err error) {
