@@ -21,6 +21,7 @@ const (
 var largeWorkloads = []workload{
 	{"updates", limitedUpdates, []string{leat, kafkaStreams, flink}},
 	{"join", limitedJoin, []string{leat, kafkaStreams, flink}},
+	{"unpaid", unpaidOrders, onlyLeat},
 	{"growth", growth, onlyLeat},
 }
 
@@ -38,6 +39,10 @@ var largeRows = []row{
 	{"join-rate", "Join with half as many stored records", recordRate},
 	{"join-size", "Join: size on disk", gigabytes},
 	{"join-restart", "Join: share that a restart reads", percent},
+	{"unpaid-load", "Left join: storing half as many waiting records", recordRate},
+	{"unpaid-size", "Left join: size on disk", gigabytes},
+	{"unpaid-restart", "Left join: share that a restart reads", percent},
+	{"unpaid-emit", "Left join: emitting the unmatched records after kill -9", recordRate},
 	{"growth-load", "Growth: loading", recordRate},
 	{"growth-size", "Growth: state after loading", gigabytes},
 	{"growth-update", "Growth: updating every key", recordRate},
@@ -55,14 +60,14 @@ func Large(args []string) error {
 	o.timeout = time.Hour
 	flags.Lookup("timeout").DefValue = o.timeout.String()
 	flags.IntVar(&o.samples, "samples", 3, "Measure updates and the join this often, and report the median.")
-	flags.IntVar(&o.keys, "keys", 20_000_000, "Update this number of keys, and store half as many records in the join.")
+	flags.IntVar(&o.keys, "keys", 20_000_000, "Update this number of keys, and store half as many records in the joins.")
 	choices(flags, &o.wanted, "systems", "leat,kafka,flink", "Measure these `systems`. kafka is Kafka Streams.")
 	flags.Float64Var(&o.gigabytes, "gigabytes", 20, "Let the state grow to this size. The disk needs room for up to three times as much.")
 	selected, err := o.parse(flags, args, largeWorkloads)
 	if err != nil {
 		return err
 	}
-	if min(o.keys/2, int(o.gigabytes*1e9/paddedProfileBytes)) < partitions*o.batchRecords {
+	if min(o.keys/2/leastUnpaidBlocks, int(o.gigabytes*1e9/paddedProfileBytes)) < partitions*o.batchRecords {
 		return errors.New("--keys or --gigabytes is too small")
 	}
 	return o.run(func(ctx context.Context, b *bench) error {

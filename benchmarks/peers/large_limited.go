@@ -34,7 +34,7 @@ func limitedUpdates(ctx context.Context, t *trial) error {
 	if err := j.measureWithLimit(ctx, "updates"); err != nil {
 		return err
 	}
-	if err := j.measureRestart(ctx, "updates"); err != nil || t.system != leat {
+	if err := j.measureRestart(ctx, "updates", j.next(1)); err != nil || t.system != leat {
 		return err
 	}
 	return j.measureRestore(ctx)
@@ -62,7 +62,7 @@ func limitedJoin(ctx context.Context, t *trial) error {
 	if err := j.measureWithLimit(ctx, "join"); err != nil {
 		return err
 	}
-	return j.measureRestart(ctx, "join")
+	return j.measureRestart(ctx, "join", j.next(1))
 }
 
 // everyKey returns one record for each key, spread over a span of event time. The checker expects no results for them.
@@ -95,13 +95,13 @@ func (j *containedJob) loadFromChangelog(ctx context.Context) error {
 	if err := j.broker.write(ctx, nil, []*topic{changelog}, j.everyKey(0)); err != nil {
 		return err
 	}
-	_, err = j.launchAndUpdate(ctx)
+	_, err = j.launchAndUpdate(ctx, j.next(1))
 	return err
 }
 
-// launchAndUpdate launches the job, and returns how long it took until every task had committed correct results.
-func (j *containedJob) launchAndUpdate(ctx context.Context) (time.Duration, error) {
-	if err := j.feed(ctx, nil, j.nextBacklog(1)); err != nil {
+// launchAndUpdate launches the job, and returns how long it took until every task had committed correct results for the blocks.
+func (j *containedJob) launchAndUpdate(ctx context.Context, blocks []*block) (time.Duration, error) {
+	if err := j.feed(ctx, nil, j.inputs(blocks)); err != nil {
 		return 0, err
 	}
 	start := time.Now()
@@ -161,8 +161,8 @@ func (j *containedJob) stop(ctx context.Context) error {
 	return err
 }
 
-// measureRestart measures which share of its files a new process reads from the disk until it has processed one block.
-func (j *containedJob) measureRestart(ctx context.Context, workload string) error {
+// measureRestart measures which share of its files a new process reads from the disk until it has processed the blocks.
+func (j *containedJob) measureRestart(ctx context.Context, workload string, blocks []*block) error {
 	if j.system == flink { // it would copy all state from its last checkpoint
 		return nil
 	}
@@ -178,7 +178,7 @@ func (j *containedJob) measureRestart(ctx context.Context, workload string) erro
 			return err
 		}
 	}
-	if _, err := j.launchAndUpdate(ctx); err != nil {
+	if _, err := j.launchAndUpdate(ctx, blocks); err != nil {
 		return err
 	}
 	size := float64(totalSize(files))
@@ -193,7 +193,7 @@ func (j *containedJob) measureRestore(ctx context.Context) error {
 	}
 	j.row = "restore"
 	brokerBefore := j.broker.pid().usage()
-	took, err := j.launchAndUpdate(ctx)
+	took, err := j.launchAndUpdate(ctx, j.next(1))
 	if err != nil {
 		return err
 	}

@@ -32,8 +32,8 @@ func TestLargeWorkloadsRunWithLeat(t *testing.T) {
 	b := smallBench(t)
 	b.samples = 1
 	b.settle = time.Millisecond
-	must(t, b.compareLarge(t.Context(), largeWorkloads[:2]))
-	for _, name := range []string{"updates-rate", "restore", "join-rate", "join-size"} {
+	must(t, b.compareLarge(t.Context(), largeWorkloads[:3]))
+	for _, name := range []string{"updates-rate", "restore", "join-rate", "join-size", "unpaid-load", "unpaid-emit"} {
 		if found := b.results.of(name); len(found) != 1 || found[0].Value <= 0 {
 			t.Errorf("%s has the results %+v", name, found)
 		}

@@ -54,6 +54,8 @@ const (
 	paddedVariant = "-padded" + limitedVariant
 	// joinVariant of profilesJob joins two streams of profiles instead of counting them.
 	joinVariant = "-join" + limitedVariant
+	// leftJoinVariant also emits the profiles that find no partner.
+	leftJoinVariant = "-left" + joinVariant
 )
 
 // hoppingAdds counts calls to hoppingJob's aggregation function in this process.
@@ -128,6 +130,12 @@ func leatTopology(job string, number int) *topology.Topology {
 			To(topology.NewTopic("out", serde.String, serde.Bytes))
 		return t
 	}
+	if job+limitedVariant == profilesJob+leftJoinVariant {
+		payments := t.From(topology.NewTopic("payments", serde.String, serde.Bytes))
+		t.From(topology.NewTopic("events", serde.String, serde.Bytes)).LeftJoin("paid", payments, topology.Within(largeJoinWindow), sameOrOnlyProfile).
+			To(topology.NewTopic("out", serde.String, serde.Bytes))
+		return t
+	}
 	eventsIn := func(name string) topology.Topic[string, event] {
 		return topology.NewTopic(name, serde.String, serde.JSON[event]())
 	}
@@ -193,6 +201,13 @@ func sameProfile(left, right []byte) []byte {
 		return make([]byte, 8)
 	}
 	return left
+}
+
+func sameOrOnlyProfile(left, right []byte, found bool) []byte {
+	if !found {
+		return left
+	}
+	return sameProfile(left, right)
 }
 
 // leatApp is a job that runs in a child process with default settings.
