@@ -22,8 +22,10 @@ type sorter struct {
 	last    *chain
 	lastKey checkpoint.SortKey
 	// bytes is the memory of all chains, including the parts of their buffers that are unused or already processed.
-	bytes  int
-	memory sortMemory
+	bytes int
+	// leastBytes is the lowest value of bytes since the last merge; see spillIfFull.
+	leastBytes int
+	memory     sortMemory
 	// scratch is the buffer that pack reuses.
 	scratch []byte
 }
@@ -123,6 +125,7 @@ func (s *sorter) pop() error {
 	}
 	s.chains.removeTop()
 	s.bytes -= c.size()
+	s.leastBytes = min(s.leastBytes, s.bytes)
 	if c == s.last {
 		s.last = nil
 	}

@@ -168,6 +168,25 @@ func TestSpilledRecordsComeBackInOrderAtLinearCost(t *testing.T) {
 	}
 }
 
+func TestLargeRecordDoesNotCauseAWriteForEachLaterOne(t *testing.T) {
+	const limit, records = 64 << 10, 2000
+	for _, large := range []int64{0, 100} {
+		s := newCheckedSorter(t, limit)
+		for offset := range int64(records) {
+			e := entryAt(offset, offset)
+			e.record[0].Value = make([]byte, 100)
+			if offset == large {
+				e.record[0].Value = make([]byte, limit)
+			}
+			s.mustAdd(e)
+		}
+		if blocks := len(s.spill.blocks); blocks > records/20 {
+			t.Errorf("with a large record at offset %d, the sorter has spilled %d records in %d blocks", large, records, blocks)
+		}
+		s.removeAll()
+	}
+}
+
 func TestSorterMergesBatchesInsteadOfRecords(t *testing.T) {
 	const batches, each = 8, 1000
 	s := newCheckedSorter(t, 0)

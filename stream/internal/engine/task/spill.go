@@ -84,8 +84,11 @@ func (m sortMemory) blockBytes() int {
 
 // spillIfFull merges all chains if the sorter exceeds its limit. It keeps the earliest entries in half of its memory,
 // and spills the rest.
+//
+// One of the earliest records may be so large that it exceeds the limit by itself. Merging can't change that, and would
+// then be repeated for every new record. So the sorter must also have grown by a quarter of its limit.
 func (s *sorter) spillIfFull() error {
-	if s.memory.limit == 0 || s.bytes <= s.memory.limit {
+	if s.memory.limit == 0 || s.bytes <= max(s.memory.limit, s.leastBytes+s.memory.limit/4) {
 		return nil
 	}
 	full := *s
@@ -102,6 +105,7 @@ func (s *sorter) spillIfFull() error {
 			return err
 		}
 	}
+	s.leastBytes = s.bytes
 	return nil
 }
 
