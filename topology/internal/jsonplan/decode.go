@@ -109,6 +109,7 @@ func (d *decoder) sliceValue(n *node, to reflect.Value) bool {
 	if to.IsNil() {
 		to.Set(reflect.MakeSlice(to.Type(), 0, 0)) // [] must decode to an empty slice, not to nil
 	}
+	to.SetCap(to.Len()) // otherwise, two appends by a user's function would overwrite each other
 	return ok
 }
 

@@ -2,6 +2,7 @@ package task
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/varint"
@@ -88,8 +89,9 @@ func (e *entry) unpack(packed []byte) error {
 	r := &e.record[0]
 	r.Offset = e.key.Offset
 	plan.ReadContents(&in, r)
+	r.Headers = slices.Clip(r.Headers) // as in a fetched record, so that two appends can't overwrite each other
 	if len(r.Headers) == 0 {
-		r.Headers = nil // as in a fetched record
+		r.Headers = nil
 	}
 	if in.Failed {
 		return fmt.Errorf("%w: a block of spilled records ends in the middle of a record", state.ErrDamaged)
