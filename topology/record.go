@@ -56,7 +56,8 @@ func (r *Record[K, V]) HasValue() bool {
 	return !r.nullValue && !run.IsNull(run.NullCheck[V](), r.Value)
 }
 
-// Header returns the value of the last header with the given key, or nil if there is none.
+// Header returns the value of the last header with the given key, or nil if there is none. Leat reuses the bytes
+// once your function has returned, so copy them if you keep them.
 func (r *Record[K, V]) Header(key string) []byte { return lastHeader(r.Headers, key) }
 
 func lastHeader(headers []Header, key string) []byte {

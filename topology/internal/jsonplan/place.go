@@ -19,7 +19,8 @@ type place struct {
 // outermost value, and the nodes of its parts follow from its type.
 func placeOf(n *node, v reflect.Value) place { return place{n, unsafe.Pointer(v.UnsafeAddr())} }
 
-// field returns the place of one of p.fields.
+// field returns the place of one of p.fields. The field lies inside the struct's own memory, because [isOrdinaryStruct]
+// rejects fields that are promoted through a pointer.
 func (p place) field(f *field) place { return place{f.node, unsafe.Add(p.address, f.offset)} }
 
 // setBool requires boolKind.

@@ -134,8 +134,9 @@ func (t *Task) halfLead() uint64 {
 	return uint64(t.worker.cfg.Alignment.Lead / 2 / int(t.Operators.Tasks()))
 }
 
-// holdsUpSorters reports whether the task has written too many records that the sorters downstream can't use yet. They
-// see its records and its watermark only after a commit, and must meanwhile keep all that the other writers commit.
+// holdsUpSorters reports whether the task has processed too many input records since its last commit. The sorters
+// downstream see its output and its watermark only after a commit, and must meanwhile keep all that the other writers
+// commit.
 func (t *Task) holdsUpSorters() bool {
 	return t.aligns && t.Running() && t.Operators.Records()-t.committedRecords >= t.halfLead()
 }

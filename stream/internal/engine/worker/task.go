@@ -24,7 +24,8 @@ const (
 	taskBudget = 4096
 	// sortingBudget replaces taskBudget if a task sorts a repartition topic. Sorting a record is a step too, so with equal
 	// budgets the task would be half as fast as its writers. With this one it is twice as fast, and can catch up
-	// whenever their commits have released a burst of records.
+	// whenever their commits have released a burst of records. A task that sorts an input topic needs no such budget,
+	// because it reads only as far ahead as the topic's disorder.
 	sortingBudget = 4 * taskBudget
 )
 

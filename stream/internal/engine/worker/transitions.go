@@ -166,7 +166,7 @@ func whatIsBroken(err error) string {
 	case errors.Is(err, client.ErrTopicRecreated):
 		return "a topic was deleted and created again"
 	case errors.Is(err, state.ErrDamaged):
-		return "a store is damaged and must be rebuilt"
+		return "local data is damaged and must be read again from the cluster"
 	case errors.Is(err, changelog.ErrOutlasted):
 		return "a restore may have missed a deletion"
 	case errors.Is(err, state.ErrNoSpace):
