@@ -55,6 +55,12 @@ func (l *life) grant(p *topology.Plan, file string) {
 	secured.Apply(l.t, l.client, l.leat(secured.Admin, args...))
 }
 
+// exportedPlan is a plan with the file that export has written for it.
+type exportedPlan struct {
+	built *topology.Plan
+	file  string
+}
+
 // export writes the file that --plan=export would print, and returns its path.
 func (l *life) export(p *topology.Plan) string {
 	l.t.Helper()

@@ -148,6 +148,9 @@ func move(l *life) {
 	l.useCluster(l.kafka)
 	l.kafka = ""
 	l.grant(built, exported)
+	for _, former := range l.withFormerEntities { // their events move too, so the guide asks for this
+		l.grant(former.built, former.file)
+	}
 	l.restore(dir)
 	l.expire()
 	for topic, want := range outputs {

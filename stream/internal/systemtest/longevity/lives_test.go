@@ -38,6 +38,7 @@ func TestFoundLives(t *testing.T) {
 	slow.Test(t)
 	runLives(t, []uint64{1106, 1135, 1251, 1268}, steps[:21], "")
 	runLives(t, []uint64{85, 1051}, steps[:25], "")
+	runLives(t, []uint64{7019}, steps[:39], "")
 }
 
 func TestLivesOnKafka(t *testing.T) {
