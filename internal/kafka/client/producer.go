@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -20,7 +19,7 @@ type ProducerConfig struct {
 	// max.message.bytes. The default is 512 KiB.
 	BatchBytes int
 	// BufferBytes limits the total size of unacknowledged batches. Append blocks at the limit. Open batches are sent once
-	// they add up to half of it. Including requests and pooled buffers, a producer uses up to three times BufferBytes,
+	// they add up to half of it. Including requests and open batches, a producer uses up to three times BufferBytes,
 	// regardless of the partition count. The default is 32 MiB.
 	BufferBytes int
 	// DeliveryTimeout is how long a batch is retried before the producer fails. The default is 2 minutes.
@@ -77,10 +76,8 @@ type Producer struct {
 	acked      int64                           // number of acknowledged records
 	err        error                           // why the producer has failed
 	refreshing bool
-	flushing   bool     // true while Flush is waiting
-	late       bool     // hold batches back until Flush; set by SendLate
-	free       [][]byte // buffers of acknowledged batches, kept for reuse
-	freeBytes  int      // total capacity of the buffers in free
+	flushing   bool // true while Flush is waiting
+	late       bool // hold batches back until Flush; set by SendLate
 }
 
 // ProducerTopic is a topic that a producer writes to.
@@ -300,13 +297,17 @@ func (t *ProducerTopic) Append(partition int32, timestamp int64, key, value []by
 		t.producer.open = append(t.producer.open, pp)
 	}
 	pp.newest = max(pp.newest, timestamp)
-	if size := RecordBound(key, value, headers); size > t.limits.batchBytes-pp.builder.Size() {
+	size := RecordBound(key, value, headers)
+	if size > t.limits.batchBytes-pp.builder.Size() {
 		if size > t.limits.batchBytes-record.HeaderSize {
 			return t.appendLarge(pp, timestamp, key, value, headers)
 		}
 		if err := t.producer.seal(pp); err != nil {
 			return err
 		}
+	}
+	if needed := pp.builder.Size() + size; needed > pp.builder.Cap() {
+		recycleBuffer(pp.builder.MoveTo(takeBuffer(needed)))
 	}
 	pp.builder.Append(timestamp, key, value, headers)
 	if pp.builder.Size() >= t.producer.cfg.BatchBytes {
@@ -360,7 +361,9 @@ func (p *Producer) enqueue(pp *producerPartition) {
 	if p.cfg.TransactionalID != "" {
 		pp.builder.SetTransactional()
 	}
-	batch := pp.builder.Build(p.buffer(pp.builder.Size()))
+	batch := pp.builder.Build(takeBuffer(pp.builder.Size() + 64)) // a codec needs room for its header
+	// A batch's whole capacity counts against BufferBytes, and compression may have left most of it unused.
+	batch = shrinkBuffer(batch)
 	p.resetBuilder(pp)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -384,39 +387,12 @@ func (p *Producer) resetBuilder(pp *producerPartition) {
 	p.building -= pp.building
 	pp.building = 0
 	p.kept -= pp.kept
-	pp.kept = max(pp.kept, pp.builder.Size())
-	if p.kept+pp.kept > p.cfg.BufferBytes/2 {
-		pp.builder = record.NewBuilder(p.cfg.Codec)
-		pp.kept = 0
-	}
-	p.kept += pp.kept
 	pp.builder.Reset()
-}
-
-// buffer returns a buffer for a batch of the given size. It won't reuse a much larger buffer, because the full
-// capacity counts against BufferBytes.
-func (p *Producer) buffer(size int) []byte {
-	size += 64 // a codec needs room for its header
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	i := slices.IndexFunc(p.free, func(b []byte) bool { return cap(b) >= size && cap(b) <= 2*size+1024 })
-	if i < 0 {
-		return make([]byte, 0, size+size/8)
+	if p.kept+pp.builder.Cap() > p.cfg.BufferBytes/2 {
+		recycleBuffer(pp.builder.MoveTo(nil))
 	}
-	b := p.free[i]
-	p.free = slices.Delete(p.free, i, i+1)
-	p.freeBytes -= cap(b)
-	return b[:0]
-}
-
-// recycleLocked adds an acknowledged batch's buffer to the free list, evicting the oldest buffers if the list is full.
-func (p *Producer) recycleLocked(b []byte) {
-	p.free = append(p.free, b)
-	p.freeBytes += cap(b)
-	for len(p.free) > maxFreeBuffers || p.freeBytes > p.cfg.BufferBytes/2 {
-		p.freeBytes -= cap(p.free[0])
-		p.free = slices.Delete(p.free, 0, 1)
-	}
+	pp.kept = pp.builder.Cap()
+	p.kept += pp.kept
 }
 
 // Send sends the open batches of partitions that have no batch in flight, without waiting. The others continue

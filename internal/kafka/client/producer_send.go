@@ -10,9 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// maxFreeBuffers limits the buffers that a producer keeps for reuse.
-const maxFreeBuffers = 64
-
 // dispatchLocked sends a request to each broker that has none in flight. The request carries the first queued batch
 // of each partition that the broker leads.
 func (p *Producer) dispatchLocked() {
@@ -167,7 +164,7 @@ func (p *Producer) answerLocked(pp *producerPartition, rp *kmsg.ProduceResponseT
 		pp.queue[0] = producerBatch{}
 		pp.queue = pp.queue[1:]
 		p.bytes -= batch.memory
-		p.recycleLocked(batch.bytes)
+		recycleBuffer(batch.bytes)
 		if len(pp.queue) == 0 {
 			pp.queue = nil
 			delete(p.queued, pp)

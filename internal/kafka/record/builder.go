@@ -61,6 +61,16 @@ func (b *Builder) Count() int { return int(b.count) }
 // Size returns the size of the batch in bytes before compression.
 func (b *Builder) Size() int { return HeaderSize + len(b.records) }
 
+// Cap returns the capacity of the buffer that holds the records.
+func (b *Builder) Cap() int { return cap(b.records) }
+
+// MoveTo copies the records to the start of buffer, which the builder uses from now on. It returns the previous buffer.
+func (b *Builder) MoveTo(buffer []byte) (previous []byte) {
+	previous = b.records
+	b.records = append(buffer[:0], previous...)
+	return previous
+}
+
 // Append adds a record at the next offset. The timestamp is in milliseconds, and a nil key or
 // value is null. Append copies the bytes.
 func (b *Builder) Append(timestamp int64, key, value []byte, headers []Header) {
