@@ -102,10 +102,12 @@ func (t trend) old() bool {
 // no backlog.
 //
 // A rush of two periods can raise four minimums, if the backlog had a few records before it and is still large after
-// it. So the backlog must have been significant in the second period, and must not be shrinking in the last one.
+// it. So the backlog must have been significant in the second period, which puts the last period after such a rush.
+// And within the last period, it must still be growing at half its earlier pace. It isn't enough that it doesn't shrink:
+// after a rush, one partition's backlog stays level while the spare capacity goes to another's.
 func (t trend) grows(scale int) bool {
 	period := scales[scale]
-	if len(t) < periods*period || t.shrinks(period-1) {
+	if len(t) < periods*period {
 		return false
 	}
 	excused := 0
@@ -130,8 +132,11 @@ func (t trend) grows(scale int) bool {
 		leasts = append(leasts, least)
 	}
 	betweenSamples := (recent[len(recent)-1].end - recent[0].end) / int64(len(recent)-1)
-	isSignificant := leasts[1] > betweenSamples && leasts[periods-1]-leasts[1] > betweenSamples
-	return isSignificant && 2*excused < periods*period
+	growth := leasts[periods-1] - leasts[1]
+	isSignificant := leasts[1] > betweenSamples && growth > betweenSamples
+	earlierPace := float64(growth) / float64((periods-2)*period)
+	lastPace := float64(recent[len(recent)-1].lag-leasts[periods-1]) / float64(period-1)
+	return isSignificant && lastPace >= earlierPace/2 && 2*excused < periods*period
 }
 
 // shrinks reports whether the backlog is now smaller than in each of the given number of preceding samples.

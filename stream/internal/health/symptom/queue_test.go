@@ -40,20 +40,23 @@ func TestReaderWithSlowStepsThatKeepsUpDoesNotFallBehind(t *testing.T) {
 }
 
 // The app is so busy that no sample finds its backlog empty. For one minute, it receives three times what it can process.
+// Afterwards the backlog shrinks, or stays level while the spare capacity goes to another partition.
 func TestRushInABusyAppDoesNotFallBehind(t *testing.T) {
-	const usual, capacity = 40, 50
-	for begin := int64(120); begin < 150; begin++ {
-		random := rand.New(rand.NewPCG(1, uint64(begin)))
-		var end, done int64
-		if at := fallsBehindAt(func(second int64) (int64, int64) {
-			end += usual
-			if second >= begin && second < begin+60 {
-				end += 3*capacity - usual
+	const usual, rush = 40, 150
+	for _, capacity := range []int64{usual, 50} {
+		for begin := int64(120); begin < 150; begin++ {
+			random := rand.New(rand.NewPCG(1, uint64(begin)))
+			var end, done int64
+			if at := fallsBehindAt(func(second int64) (int64, int64) {
+				end += usual
+				if second >= begin && second < begin+60 {
+					end += rush - usual
+				}
+				done = min(done+capacity, end)
+				return end, done - 1 - random.Int64N(10)
+			}); at > 0 {
+				t.Errorf("with a capacity of %d and a rush at second %d, it falls behind at second %d", capacity, begin, at)
 			}
-			done = min(done+capacity, end-1-random.Int64N(10))
-			return end, done
-		}); at > 0 {
-			t.Errorf("with a rush at second %d, it falls behind at second %d", begin, at)
 		}
 	}
 }
