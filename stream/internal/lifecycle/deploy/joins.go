@@ -28,7 +28,8 @@ func (c *comparison) joins(was, now *ManifestStore) {
 		c.add(Safe, now.Operator, "", "the wider window applies only to records whose whole window the store still covers", "")
 	}
 	if was.Layout != now.Layout {
-		c.add(Safe, now.Operator, "", "the new kind of join decides whether the waiting records are emitted or counted as dropped", "")
+		c.add(Safe, now.Operator, "", "the new kind of join decides whether the waiting records are emitted or counted as dropped; "+
+			"if windows downstream are kept, those that the previous kind would have dropped are still dropped", "")
 	}
 	hasOtherType := func(change shape.Change) bool { return change.Misreads && change.Field == "" }
 	for _, former := range c.old.entry(storePlace(was.Name)).FormerTypes {
