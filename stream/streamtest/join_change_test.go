@@ -286,6 +286,23 @@ func TestARenamedJoinThatWouldStartEmptyNeedsFormerly(t *testing.T) {
 	expect(t, joinedSoFar(d), "a100+A110")
 }
 
+// The fixed filter accepts the payment from minute 95. Of the same key's three waiting orders, that pays only the first two.
+func TestARebuildPairsSomeWaitingRecordsAndLetsOthersWait(t *testing.T) {
+	program := func(version int) *topology.Topology {
+		top := topology.New()
+		payments := top.From(joinPayments).Filter(func(p string) bool { return version > 1 || p != "A95" }, topology.Version(version))
+		within := topology.Within(time.Hour).Before(10 * time.Minute)
+		top.From(joinOrders).LeftJoin("paid", payments, within, func(a, b string, _ bool) string { return a + "+" + b }).To(joinResults)
+		return top
+	}
+	d := streamtest.New(t, program(1))
+	sendAt(d, "A95 a96 a105 a106 b106")
+	mustDeploy(t, d, program(2))
+	expect(t, joinedSoFar(d), "a105+A95", "a96+A95")
+	sendAt(d, "B107 z2000 Z2000")
+	expect(t, joinedSoFar(d), "a105+A95", "a106+", "a96+A95", "b106+B107")
+}
+
 func TestARebuildDoesNotReopenAJoinsWindows(t *testing.T) {
 	wide := paidJoin{"left", 0, 60, 0}
 	d := streamtest.New(t, paidJoin{"left", 0, 10, 0}.topology())

@@ -1,6 +1,7 @@
 package join
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -31,7 +32,7 @@ func (j *streamJoiner[K, A, B, R]) EmitRows([]byte, func([]byte) bool) error { r
 // EmitDifferences implements [run.RowSource]. It emits the results that the rebuild has computed for records that were
 // still waiting in the previous join. It can't be interrupted partway.
 func (j *streamJoiner[K, A, B, R]) EmitDifferences(previous run.Previous, _ []byte, stop func([]byte) bool) error {
-	owed, firstEnd, err := readOwed(previous, j.cache.Clock.Key, j.second.only != nil)
+	owed, firstEnd, err := j.readOwed(previous)
 	if err != nil || stop(nil) {
 		return j.cache.Broken(err)
 	}
@@ -76,17 +77,20 @@ func emitOverdue[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	return nil
 }
 
-// readOwed returns the records for which the previous join hadn't emitted a result yet, grouped by encoded key. firstEnd is the
-// earliest end of their join windows, or [run.Never].
-func readOwed(previous run.Previous, clockKey []byte, secondWaits bool) (owed map[string]map[owedRecord]bool, firstEnd int64, err error) {
-	clock, _, err := stores.ReadClockRow(previous, clockKey)
+// readOwed returns the records for which the previous join hadn't emitted a result yet, grouped by encoded key. It leaves out
+// those that have no partner in the rebuilt join either. These are nearly all, and they may not fit into memory. firstEnd is the
+// earliest end of any waiting record's join window, or [run.Never].
+func (j *streamJoiner[K, A, B, R]) readOwed(previous run.Previous) (owed map[string]map[owedRecord]bool, firstEnd int64, err error) {
+	clock, _, err := stores.ReadClockRow(previous, j.cache.Clock.Key)
 	if err != nil {
 		return nil, 0, err
 	}
 	owed = map[string]map[owedRecord]bool{}
 	firstEnd = run.Never
-	err = previous.Scan(nil, clockKey, false, func(key, row []byte) bool {
+	var failed error
+	err = previous.Scan(nil, j.cache.Clock.Key, false, func(key, row []byte) bool {
 		_, raw, _ := statekey.SplitWindowKey(key)
+		waiting := map[owedRecord]bool{}
 		for timestamp, isSecond := range withoutPartner(row) {
 			wait := previous.Windows.AfterMS
 			if isSecond {
@@ -94,18 +98,42 @@ func readOwed(previous run.Previous, clockKey []byte, secondWaits bool) (owed ma
 			}
 			end := timestamp + max(0, wait)
 			wasEmitted := end < clock.Closed
-			if wasEmitted || (isSecond && !secondWaits) {
+			if wasEmitted || j.dropsUnmatched(isSecond) {
 				continue
 			}
 			firstEnd = min(firstEnd, end)
-			if owed[string(raw)] == nil {
-				owed[string(raw)] = map[owedRecord]bool{}
-			}
-			owed[string(raw)][owedRecord{timestamp, isSecond}] = true
+			waiting[owedRecord{timestamp, isSecond}] = true
 		}
-		return true
+		failed = j.removeUnpaired(raw, waiting)
+		if known := owed[string(raw)]; known != nil {
+			maps.Copy(known, waiting)
+		} else if len(waiting) > 0 {
+			owed[string(raw)] = waiting
+		}
+		return failed == nil
 	})
-	return owed, firstEnd, err
+	return owed, firstEnd, cmp.Or(err, failed)
+}
+
+// removeUnpaired removes the records of the encoded key raw that this join stores without a partner.
+func (j *streamJoiner[K, A, B, R]) removeUnpaired(raw []byte, records map[owedRecord]bool) error {
+	buckets := map[int64]bool{}
+	for r := range records {
+		buckets[r.timestamp/j.bucket] = true
+	}
+	for _, p := range j.cache.Pages {
+		if !buckets[p.Start/j.bucket] {
+			continue
+		}
+		stored, _, err := j.cache.Store.Get(nil, statekey.WindowKey(nil, p.Start, raw))
+		if err != nil {
+			return err
+		}
+		for timestamp, isSecond := range withoutPartner(stored) {
+			delete(records, owedRecord{timestamp, isSecond})
+		}
+	}
+	return nil
 }
 
 // emitOwed emits the pairs for the encoded key raw in which at least one record is listed in owed.

@@ -209,7 +209,12 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		record.value = r.Value
 		record.decoded = true
 	}
-	e, err := j.rowFor(r.Time.UnixMilli(), record.size())
+	return keepForPartners(j, s, record)
+}
+
+// keepForPartners adds a record of the current key to its row. If the record has no partner yet, it starts to wait for one.
+func keepForPartners[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], record joinRecord[X]) error {
+	e, err := j.rowFor(record.timestamp, record.size())
 	if err != nil {
 		return err
 	}
@@ -223,11 +228,11 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	j.leases.inputBytes += int64(record.size())
 	j.renewLease(rows, 0)
 	j.cell(e).Value = rows
-	j.cache.Changed(e, true, r.Time.UnixMilli())
-	if !joined && s.only == nil {
+	j.cache.Changed(e, true, record.timestamp)
+	if !record.joined && s.only == nil {
 		j.pendingDrops[e.Page.Start]++
-	} else if !joined {
-		i.Timers.Announce(j.cache.Clock.When(j.deadline(record.timestamp, s.second) + 1))
+	} else if !record.joined {
+		j.cache.I.Timers.Announce(j.cache.Clock.When(j.deadline(record.timestamp, s.second) + 1))
 		if err := j.unmatched.add(waitingRecords{record.timestamp, s.second, e.Page.Start, j.raw}); err != nil {
 			return err
 		}
