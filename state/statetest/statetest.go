@@ -47,12 +47,19 @@ func Run(t *testing.T, open func(t *testing.T) state.Backend) {
 	}
 }
 
-func mustApply(t testing.TB, e state.Engine, m storetest.Model, b *state.Batch) {
+func must(t testing.TB, err error) {
 	t.Helper()
-	if err := e.Apply(b); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// mustApply applies a batch to an engine and to its model, and checks that they are then equal.
+func mustApply(t testing.TB, e state.Engine, m storetest.Model, b *state.Batch) {
+	t.Helper()
+	must(t, e.Apply(b))
 	m.Apply(b)
+	storetest.MustEqual(t, e, m)
 }
 
 func opensEmpty(t *testing.T, b state.Backend) {
@@ -71,7 +78,6 @@ func getsWhatWasPut(t *testing.T, b state.Backend) {
 	m := storetest.Model{}
 	mustApply(t, e, m, storetest.Build("a=1", "b=2", "c=3"))
 	mustApply(t, e, m, storetest.Build("b=22", "a", "missing"))
-	storetest.MustEqual(t, e, m)
 	if e.Size() < 4 {
 		t.Errorf("size = %d", e.Size())
 	}
@@ -81,11 +87,8 @@ func appliesInOrder(t *testing.T, b state.Backend) {
 	e := storetest.Open(t, b)
 	m := storetest.Model{}
 	mustApply(t, e, m, storetest.Build("a=1", "a=2", "b=1", "b", "c", "c=1", "d=1", "<e", "b=9"))
-	storetest.MustEqual(t, e, m)
 	mustApply(t, e, m, storetest.Build("a=0", "<c", "a=5", "<b", "bb=1"))
-	storetest.MustEqual(t, e, m)
 	mustApply(t, e, m, &state.Batch{})
-	storetest.MustEqual(t, e, m)
 }
 
 func scansRanges(t *testing.T, b state.Backend) {
@@ -97,9 +100,7 @@ func scansRanges(t *testing.T, b state.Backend) {
 		for _, to := range bounds {
 			for _, reverse := range []bool{false, true} {
 				got, err := storetest.Scan(e, from, to, reverse)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				if want := m.Scan(from, to, reverse); !slices.Equal(got, want) {
 					t.Errorf("scan [%q, %q) reverse %v = %v, want %v", from, to, reverse, got, want)
 				}
@@ -136,15 +137,12 @@ func deletesBefore(t *testing.T, b state.Backend) {
 			batch.DeleteBefore(statekey.WindowKey(nil, (window-5)*1000, nil))
 		}
 		mustApply(t, e, m, batch)
-		storetest.MustEqual(t, e, m)
 	}
 	// DeleteBefore must not hide later writes below its bound.
 	late := &state.Batch{}
 	late.Put(statekey.WindowKey(nil, 1000, []byte("late")), []byte("v"))
 	mustApply(t, e, m, late)
-	storetest.MustEqual(t, e, m)
 	mustApply(t, e, m, storetest.Build("<"))
-	storetest.MustEqual(t, e, m)
 	mustApply(t, e, m, storetest.Build("<\xff"))
 	storetest.MustEqual(t, e, storetest.Model{})
 }
@@ -162,7 +160,6 @@ func keepsSessions(t *testing.T, b state.Backend) {
 	batch.Put(key(250, 255, "a\x00"), []byte("4"))
 	batch.Put(key(0, 256, ""), []byte("5"))
 	mustApply(t, e, m, batch)
-	storetest.MustEqual(t, e, m)
 	batch.Reset()
 	batch.Delete(key(5, 5, "a")) // merged into key a's later session
 	batch.Delete(key(250, 255, "a"))
@@ -183,7 +180,6 @@ func keepsSessions(t *testing.T, b state.Backend) {
 	if len(m) != 2 {
 		t.Errorf("%d sessions are left, want those that end at 256 and at 300", len(m))
 	}
-	storetest.MustEqual(t, e, m)
 }
 
 // keepsVersions mimics a versioned table. Versions arrive in any order, are looked up as of a given time, and are
@@ -200,7 +196,6 @@ func keepsVersions(t *testing.T, b state.Backend) {
 		batch.Put(statekey.VersionKey(nil, []byte(v.key), v.time), fmt.Appendf(nil, "%s from %d", v.key, v.time))
 	}
 	mustApply(t, e, m, batch)
-	storetest.MustEqual(t, e, m)
 	expect := func(key string, at int64, want string) {
 		t.Helper()
 		got := ""
@@ -238,7 +233,6 @@ func keepsVersions(t *testing.T, b state.Backend) {
 	batch.Delete(statekey.VersionKey(nil, []byte("a"), 5))
 	batch.Delete(statekey.VersionKey(nil, []byte("a"), 300))
 	mustApply(t, e, m, batch)
-	storetest.MustEqual(t, e, m)
 	expect("a", 255, "")
 	expect("a", 1000, "a from 256")
 }
@@ -256,12 +250,8 @@ func oddKeys(t *testing.T, b state.Backend) {
 	batch.Put([]byte("long"), bytes.Repeat([]byte("v"), 100_000))
 	batch.Put([]byte("longer"), bytes.Repeat([]byte("w"), 1_100_000))
 	mustApply(t, e, m, batch)
-	storetest.MustEqual(t, e, m)
-	if err := e.Checkpoint(state.Position{Offset: 1}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.Checkpoint(state.Position{Offset: 1}))
 	mustApply(t, e, m, storetest.Build("longer", "!badger!key", "long=short"))
-	storetest.MustEqual(t, e, m)
 }
 
 func loads(t *testing.T, b state.Backend) {
@@ -277,20 +267,13 @@ func loads(t *testing.T, b state.Backend) {
 				batch.Put(key, fmt.Appendf(nil, "%d-%d", round, i))
 			}
 		}
-		if err := e.Load(batch); err != nil {
-			t.Fatal(err)
-		}
+		must(t, e.Load(batch))
 		m.Apply(batch)
 	}
-	if err := e.FinishLoad(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if err := e.Checkpoint(state.Position{Offset: 2500, LeaderEpoch: 3}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.FinishLoad(t.Context()))
+	must(t, e.Checkpoint(state.Position{Offset: 2500, LeaderEpoch: 3}))
 	storetest.MustEqual(t, e, m)
 	mustApply(t, e, m, storetest.Build("key-001=after", "key-002", "zzz=1"))
-	storetest.MustEqual(t, e, m)
 }
 
 func loadsOverContents(t *testing.T, b state.Backend) {
@@ -298,14 +281,10 @@ func loadsOverContents(t *testing.T, b state.Backend) {
 	m := storetest.Model{}
 	mustApply(t, e, m, storetest.Build("a=1", "b=1", "c=1"))
 	for _, batch := range []*state.Batch{storetest.Build("b=2", "d=2"), storetest.Build("<b", "c", "d=3")} {
-		if err := e.Load(batch); err != nil {
-			t.Fatal(err)
-		}
+		must(t, e.Load(batch))
 		m.Apply(batch)
 	}
-	if err := e.Checkpoint(state.Position{Offset: 7}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.Checkpoint(state.Position{Offset: 7}))
 	storetest.MustEqual(t, e, m)
 }
 
@@ -314,9 +293,7 @@ func keepsPosition(t *testing.T, b state.Backend) {
 	for i := range int64(3) {
 		mustApply(t, e, storetest.Model{}, storetest.Build(fmt.Sprintf("k=%d", i)))
 		want := state.Position{Offset: i * 10, LeaderEpoch: int32(i) - 1, Last: state.RecordID{Offset: i, Fingerprint: ^uint64(i)}}
-		if err := e.Checkpoint(want); err != nil {
-			t.Fatal(err)
-		}
+		must(t, e.Checkpoint(want))
 		if got, ok := e.Position(); !ok || got != want {
 			t.Errorf("position = %v %v, want %v", got, ok, want)
 		}
@@ -327,31 +304,19 @@ func clears(t *testing.T, b state.Backend) {
 	e := storetest.Open(t, b)
 	m := storetest.Model{}
 	mustApply(t, e, m, storetest.Build("a=1", "b=2"))
-	if err := e.Checkpoint(state.Position{Offset: 9}); err != nil {
-		t.Fatal(err)
-	}
-	if err := e.Load(storetest.Build("c=3")); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.Checkpoint(state.Position{Offset: 9}))
+	must(t, e.Load(storetest.Build("c=3")))
 	for range 2 {
-		if err := e.Clear(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, e.Clear())
 		storetest.MustEqual(t, e, storetest.Model{})
 		if p, ok := e.Position(); ok {
 			t.Errorf("position after Clear = %v", p)
 		}
-		if err := e.Load(storetest.Build("d=4")); err != nil {
-			t.Fatal(err)
-		}
+		must(t, e.Load(storetest.Build("d=4")))
 	}
-	if err := e.Checkpoint(state.Position{Offset: 1}); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.Checkpoint(state.Position{Offset: 1}))
 	storetest.MustEqual(t, e, storetest.Model{"d": "4"})
-	if err := e.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.Close())
 	e = storetest.Open(t, b)
 	if p, ok := e.Position(); ok && p.Offset != 1 {
 		t.Errorf("position after reopening = %v", p)
@@ -360,9 +325,7 @@ func clears(t *testing.T, b state.Backend) {
 
 func closed(t *testing.T, b state.Backend) {
 	e := storetest.Open(t, b)
-	if err := e.Close(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, e.Close())
 	_, _, getErr := e.Get(nil, []byte("k"))
 	for name, err := range map[string]error{
 		"Get":        getErr,
