@@ -1,6 +1,7 @@
 package assign
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -125,10 +126,7 @@ func Assign(tasks []plan.TaskID, members []Member) []Share {
 
 // CompareTasks orders tasks by sub-topology and partition.
 func CompareTasks(a, b plan.TaskID) int {
-	if a.SubTopology != b.SubTopology {
-		return a.SubTopology - b.SubTopology
-	}
-	return int(a.Partition) - int(b.Partition)
+	return cmp.Or(cmp.Compare(a.SubTopology, b.SubTopology), cmp.Compare(a.Partition, b.Partition))
 }
 
 func sorted(members []Member) []Member {
@@ -243,14 +241,8 @@ func (a *assignment) setTargets() {
 // keepOwned leaves tasks where they are, up to each member's target. A member with too many tasks gives up tasks from
 // the sub-topology in which it has the most. It prefers a task whose state is already warm on a member with spare room.
 func (a *assignment) keepOwned() {
-	known := make(map[plan.TaskID]bool, len(a.tasks))
-	for _, t := range a.tasks {
-		known[t] = true
-	}
 	for _, m := range a.members {
-		owned := slices.Clone(m.Owned)
-		slices.SortFunc(owned, CompareTasks)
-		owned = slices.DeleteFunc(slices.Compact(owned), func(t plan.TaskID) bool { return !known[t] || a.owner[t] != m })
+		owned := slices.DeleteFunc(slices.Clone(a.tasks), func(t plan.TaskID) bool { return a.owner[t] != m })
 		counts := make(map[int]int)
 		for _, t := range owned {
 			counts[t.SubTopology]++
@@ -298,15 +290,26 @@ func (a *assignment) giveRest() {
 		}
 	}
 	for _, t := range append(warm, cold...) {
-		var best *load
-		for _, m := range a.members {
-			if len(m.tasks) < m.target && (best == nil || a.better(m, best, t)) {
-				best = m
-			}
-		}
+		hasRoom := func(m *load) bool { return len(m.tasks) < m.target }
+		best := a.pick(hasRoom, func(x, y *load) bool { return a.better(x, y, t) })
 		a.given[t] = true
 		best.give(t)
 	}
+}
+
+// pick returns the best of the members that suit, or nil if none does. Ties go to the lowest ID.
+func (a *assignment) pick(suits func(*load) bool, isBetter func(x, y *load) bool) (best *load) {
+	for _, m := range a.members {
+		if suits(m) && (best == nil || isBetter(m, best)) {
+			best = m
+		}
+	}
+	return best
+}
+
+// compareLoads orders members by their number of tasks, relative to their capacity.
+func compareLoads(x, y *load) int {
+	return cmp.Compare(len(x.tasks)*y.Capacity, len(y.tasks)*x.Capacity)
 }
 
 // better reports whether x is a better home for t than y. If both have caught up with t's state, it avoids a member
@@ -323,7 +326,7 @@ func (a *assignment) better(x, y *load, t plan.TaskID) bool {
 	if sx, sy := x.bySub[t.SubTopology]*y.Capacity, y.bySub[t.SubTopology]*x.Capacity; sx != sy {
 		return sx < sy
 	}
-	return len(x.tasks)*y.Capacity < len(y.tasks)*x.Capacity
+	return compareLoads(x, y) < 0
 }
 
 // crowded reports whether m already has its fair share, rounded up, of the tasks in t's sub-topology.

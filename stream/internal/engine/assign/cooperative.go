@@ -101,20 +101,10 @@ func (a *assignment) warmest(t plan.TaskID) *load {
 	if o := a.owner[t]; o != nil && a.caughtUp(o, t) {
 		return o
 	}
-	var best *load
-	for _, m := range a.members {
-		if !a.caughtUp(m, t) {
-			continue
-		}
-		if best == nil {
-			best = m
-			continue
-		}
-		if c := cmp.Or(cmp.Compare(a.lag(m, t), a.lag(best, t)), cmp.Compare(len(m.tasks)*best.Capacity, len(best.tasks)*m.Capacity)); c < 0 {
-			best = m
-		}
-	}
-	return best
+	isCaughtUp := func(m *load) bool { return a.caughtUp(m, t) }
+	return a.pick(isCaughtUp, func(x, y *load) bool {
+		return cmp.Or(cmp.Compare(a.lag(x, t), a.lag(y, t)), compareLoads(x, y)) < 0
+	})
 }
 
 // withhold unassigns the tasks that are still running on a different member, and returns their count.
@@ -178,7 +168,7 @@ func (a *assignment) newStandbyPlaces() *standbyPlaces {
 		a: a, missing: make(map[plan.TaskID]int), taken: make(map[plan.TaskID]map[*load]bool),
 		count: make(map[*load]int), limit: make(map[*load]int),
 	}
-	copies, capacity := 0, 0
+	copies := 0
 	for _, t := range a.tasks {
 		if a.stateful(t) {
 			s.tasks = append(s.tasks, t)
@@ -188,7 +178,7 @@ func (a *assignment) newStandbyPlaces() *standbyPlaces {
 		}
 	}
 	for _, m := range a.members {
-		capacity += m.Capacity
+		s.limit[m] = (copies*m.Capacity + a.capacity - 1) / a.capacity
 		for _, t := range m.tasks {
 			if a.stateful(t) {
 				s.taken[t][m] = true
@@ -199,33 +189,16 @@ func (a *assignment) newStandbyPlaces() *standbyPlaces {
 			s.taken[b.Task][m] = true
 		}
 	}
-	for _, m := range a.members {
-		s.limit[m] = (copies*m.Capacity + capacity - 1) / capacity
-	}
 	return s
 }
 
 // best picks the suitable member with the least to restore for t's next standby. Ties go to the least loaded member.
 func (s *standbyPlaces) best(t plan.TaskID, suits func(*load, plan.TaskID) bool) *load {
-	var best *load
-	for _, m := range s.a.members {
-		if s.taken[t][m] || !suits(m, t) {
-			continue
-		}
-		if best == nil {
-			best = m
-			continue
-		}
-		c := cmp.Or(
-			cmp.Compare(s.a.lag(m, t), s.a.lag(best, t)),
-			cmp.Compare(s.count[m]*best.Capacity, s.count[best]*m.Capacity),
-			cmp.Compare(len(m.tasks)*best.Capacity, len(best.tasks)*m.Capacity),
-		)
-		if c < 0 {
-			best = m
-		}
-	}
-	return best
+	canTake := func(m *load) bool { return !s.taken[t][m] && suits(m, t) }
+	return s.a.pick(canTake, func(x, y *load) bool {
+		byStandbys := cmp.Compare(s.count[x]*y.Capacity, s.count[y]*x.Capacity)
+		return cmp.Or(cmp.Compare(s.a.lag(x, t), s.a.lag(y, t)), byStandbys, compareLoads(x, y)) < 0
+	})
 }
 
 func (s *standbyPlaces) give(m *load, t plan.TaskID) {

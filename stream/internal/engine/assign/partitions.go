@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
 )
@@ -202,24 +203,17 @@ func (l *Layout) check(p *plan.Physical, app string) error {
 }
 
 func (l *Layout) checkGroup(s *plan.SubTopology, group []int, app string) error {
-	list := ""
-	equal := true
-	var first int32
-	for k, i := range group {
+	var list []string
+	counts := map[int32]bool{}
+	for _, i := range group {
 		name := s.Sources[i].FullName(app)
-		n := l.Partitions[name]
-		if k == 0 {
-			first = n
-		} else {
-			list += ", "
-		}
-		equal = equal && n == first
-		list += fmt.Sprintf("%s has %d", name, n)
+		counts[l.Partitions[name]] = true
+		list = append(list, fmt.Sprintf("%s has %d", name, l.Partitions[name]))
 	}
-	if equal {
+	if len(counts) <= 1 {
 		return nil
 	}
-	return fmt.Errorf("sub-topology %d joins topics by key that must have equal numbers of partitions: %s: repartition one of them", s.ID, list)
+	return fmt.Errorf("sub-topology %d joins topics by key that must have equal numbers of partitions: %s: repartition one of them", s.ID, strings.Join(list, ", "))
 }
 
 // Reads returns the full names of the topics that a task reads. It omits topics that lack the task's partition.
