@@ -44,10 +44,10 @@ func (c *Client) CommittedFingerprintAt(ctx context.Context, p Partition, offset
 func (c *Client) fingerprintAt(ctx context.Context, p Partition, offset int64, uncommitted bool) (fingerprint uint64, err error) {
 	topic := c.metadata.topic(p.Topic)
 	err = c.patience().retry(ctx, func() error {
-		if topic == nil || int(p.Partition) >= len(topic.Partitions) {
+		if !topic.Has(p.Partition) {
 			topics, err := c.Topics(ctx, p.Topic)
 			topic = topics[p.Topic]
-			if err != nil || topic == nil || int(p.Partition) >= len(topic.Partitions) {
+			if err != nil || !topic.Has(p.Partition) {
 				return err
 			}
 		}

@@ -31,6 +31,11 @@ func (t *Topic) All() []Partition {
 	return PartitionRange(t.Name, 0, int32(len(t.Partitions)))
 }
 
+// Has reports whether the topic has a partition. A nil topic has none.
+func (t *Topic) Has(partition int32) bool {
+	return t != nil && partition >= 0 && int(partition) < len(t.Partitions)
+}
+
 // PartitionState is the metadata of a partition.
 type PartitionState struct {
 	// Leader is the leader's broker ID, or -1 if there is no leader.

@@ -62,7 +62,7 @@ func (op *Operation) rewind(ctx context.Context) error {
 		return err
 	}
 	offsets := chosen.ByPartition() // an input may have been deleted since the commit
-	maps.DeleteFunc(offsets, func(p client.Partition, _ client.Offset) bool { return !hasPartition(topics, p) })
+	maps.DeleteFunc(offsets, func(p client.Partition, _ client.Offset) bool { return !topics[p.Topic].Has(p.Partition) })
 	if err := op.Step(ctx, "setting the offsets"); err != nil {
 		return err
 	}

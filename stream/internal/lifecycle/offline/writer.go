@@ -136,16 +136,12 @@ func (w *Writer) ReplaceOffsets(ctx context.Context, app string, offsets map[cli
 	}
 	all := map[client.Partition]client.Offset{}
 	for p := range committed {
-		if !kept[p.Topic] && hasPartition(topics, p) {
+		if !kept[p.Topic] && topics[p.Topic].Has(p.Partition) {
 			all[p] = client.Offset{Offset: -1, LeaderEpoch: -1}
 		}
 	}
 	maps.Copy(all, offsets)
 	return w.CommitOffsets(ctx, app, all)
-}
-
-func hasPartition(topics map[string]*client.Topic, p client.Partition) bool {
-	return topics[p.Topic] != nil && int(p.Partition) < len(topics[p.Topic].Partitions)
 }
 
 // WriteNote writes a record to an app's plan topic.

@@ -208,7 +208,7 @@ func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program
 	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
 		n := committed[p].Checkpoint
 		t := topics[p.Topic]
-		if t == nil || int(p.Partition) >= len(t.Partitions) || committed[p].Foreign {
+		if !t.Has(p.Partition) || committed[p].Foreign {
 			continue
 		}
 		found := false

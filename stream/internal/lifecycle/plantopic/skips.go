@@ -47,7 +47,7 @@ func WriteSkip(ctx context.Context, c *client.Client, app string, s Skip, now ti
 	switch t := topics[s.Topic]; {
 	case err != nil:
 		return err
-	case t == nil || s.Partition < 0 || int(s.Partition) >= len(t.Partitions):
+	case !t.Has(s.Partition):
 		return fmt.Errorf("partition %d of topic %q does not exist: copy the command from the app's error message", s.Partition, s.Topic)
 	case topics[name] == nil:
 		return fmt.Errorf("app %q: %w", app, ErrNoApp)

@@ -141,7 +141,7 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, basis *offline.B
 func (s *save) selectOffsets(a *app, committed map[client.Partition]client.Offset) (offsets []offset, err error) {
 	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
 		t := s.found[p.Topic]
-		if t == nil || int(p.Partition) >= len(t.Partitions) || !a.needsOffsets(p.Topic) {
+		if !t.Has(p.Partition) || !a.needsOffsets(p.Topic) {
 			continue
 		}
 		o := offset{Topic: p.Topic, Partition: p.Partition, Offset: committed[p].Offset, Metadata: committed[p].Metadata}

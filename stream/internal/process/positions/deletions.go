@@ -57,7 +57,7 @@ func (f *Finder) firstGap(ctx context.Context, p client.Partition, offset int64,
 		return -1, 0, nil
 	}
 	topics, err := f.cfg.Client.Topics(ctx, p.Topic)
-	if t := topics[p.Topic]; err != nil || t == nil || int(p.Partition) >= len(t.Partitions) {
+	if err != nil || !topics[p.Topic].Has(p.Partition) {
 		return -1, 0, err
 	}
 	expiredUntil := f.cfg.Now().Add(-time.Duration(retention) * time.Millisecond)

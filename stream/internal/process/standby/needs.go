@@ -43,16 +43,11 @@ func (b *standby) lookUpNeeds(ctx context.Context, deployment *plan.Deployment) 
 		if err != nil {
 			return needs{}, err
 		}
-		if exists(p, found) {
+		if found[p.Topic].Has(p.Partition) {
 			stores = append(stores, spec)
 		}
 	}
 	return needs{stores: stores, areFinal: slices.Equal(stores, cfg.Plan.Of(b.id).Logged())}, nil
-}
-
-func exists(p client.Partition, topics map[string]*client.Topic) bool {
-	topic := topics[p.Topic]
-	return topic != nil && int(p.Partition) < len(topic.Partitions)
 }
 
 // lookUpPositions returns the checkpoints that the task has committed so far.
@@ -68,7 +63,7 @@ func (b *standby) lookUpPositions(ctx context.Context) (map[client.Partition]wor
 	if err != nil {
 		return nil, err
 	}
-	sources = slices.DeleteFunc(sources, func(p client.Partition) bool { return !exists(p, found) })
+	sources = slices.DeleteFunc(sources, func(p client.Partition) bool { return !found[p.Topic].Has(p.Partition) })
 	fetched, err := b.set.cfg.Client.CommittedSoFar(ctx, cfg.App, sources)
 	if err != nil {
 		return nil, err
