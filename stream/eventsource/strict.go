@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/jsonfield"
+	"github.com/leatlog/leat/internal/schema/exact"
 )
 
 // encoding/json ignores unknown fields. If Amount were renamed to Cents, every old deposit would be read as 0.
@@ -101,9 +102,7 @@ func (s *strictness) unmarshal(data []byte, pointer reflect.Value) error {
 
 // parse returns valid JSON as maps, slices and so on.
 func parse(data []byte) (tree any) {
-	d := json.NewDecoder(bytes.NewReader(data))
-	d.UseNumber()
-	_ = d.Decode(&tree)
+	tree, _ = exact.JSONTree(data)
 	return tree
 }
 

@@ -126,8 +126,5 @@ func (w *outcomeWriter) addNoted(ctx context.Context, command decidedCommand) er
 func (w *outcomeWriter) put(ctx context.Context, command decidedCommand) error {
 	r := &plan.Record{Key: command.rowKey(), Value: command.Outcome, Timestamp: time.Now().UnixMilli()}
 	partition := client.PartitionOf([]byte(command.Key), w.partitions)
-	if err := w.to.Write(ctx, w.decidedTopic(), r, r.Value, partition); err != nil || !w.to.IsFullAfter(r) {
-		return err
-	}
-	return w.to.Commit(ctx)
+	return w.to.Copy(ctx, client.Partition{Topic: w.decidedTopic(), Partition: partition}, r)
 }

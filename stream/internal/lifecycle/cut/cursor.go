@@ -37,14 +37,14 @@ type unreadRecord struct{ time, written int64 }
 // openCursor returns a cursor at the serving program's position. It is valid once the scan is complete.
 func (c *Chooser) openCursor(in Input, topic string, partition int32) (*cursor, Scan) {
 	source := c.plan.Input(topic)
-	served := commitAt(in.Served, topic, partition)
+	served := in.Served.At(topic, partition)
 	at := &cursor{
 		source: source, partition: partition, timeOf: source.NewCodec(c.plan.Registry).Time, served: served,
 		loadedUntil: served.Checkpoint.Input.LoadedUntil(), end: in.Ends.At(topic, partition),
 		next: served.FirstUnread(), clock: watermark.NoRecords, passed: plan.NoTime,
 	}
 	from := max(0, served.Offset-maxLookBack)
-	rebuilt := commitAt(in.Rebuilt, topic, partition)
+	rebuilt := in.Rebuilt.At(topic, partition)
 	if clock := rebuilt.Checkpoint.Input.Clock; clock != nil {
 		at.clock = clock.Time
 		at.loadedUntil = clock.LoadedUntil

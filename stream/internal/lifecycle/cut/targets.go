@@ -148,19 +148,12 @@ func leaderOf(own *cursor, cursors []*cursor, groups ...plan.MergedInputs) (lead
 func Remaining(targets plan.Offsets, served deploy.Commits) (offsets int64) {
 	for topic, partitions := range targets {
 		for partition, target := range partitions {
-			if commit := commitAt(served, topic, int32(partition)); !hasGivenUp(commit) {
+			if commit := served.At(topic, int32(partition)); !hasGivenUp(commit) {
 				offsets += max(0, target-commit.Offset)
 			}
 		}
 	}
 	return offsets
-}
-
-func commitAt(commits deploy.Commits, topic string, partition int32) checkpoint.Commit {
-	if int(partition) >= len(commits[topic]) {
-		return checkpoint.Commit{}
-	}
-	return commits[topic][partition]
 }
 
 // hasGivenUp reports whether the serving program has left the rest of a partition to its successor.

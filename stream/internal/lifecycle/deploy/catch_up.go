@@ -448,7 +448,7 @@ func (c *comparison) recordsToRead(topic string) (records int64) {
 		return c.history.Records[topic]
 	}
 	for partition, b := range seeds.Included[topic] {
-		records += max(0, c.history.Commits.at(topic, int32(partition)).Offset-b.Offset)
+		records += max(0, c.history.Commits.At(topic, int32(partition)).Offset-b.Offset)
 	}
 	return records
 }

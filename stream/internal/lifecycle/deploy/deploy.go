@@ -43,7 +43,7 @@ func (c Commits) all() []checkpoint.Commit { return slices.Concat(slices.Collect
 
 // Has reports whether a partition has a commit. An offset of 0 counts only if a task has committed it.
 func (c Commits) Has(topic string, partition int32) bool {
-	commit := c.at(topic, partition)
+	commit := c.At(topic, partition)
 	return commit.Offset > 0 || commit.Checkpoint.Task.Commits > 0
 }
 
@@ -57,7 +57,7 @@ func (c Commits) OfTask(topics []string, partition int) checkpoint.Checkpoint {
 	latest := checkpoint.Initial()
 	turn := latest.Task.LatestTurn
 	for _, topic := range topics {
-		saved := c.at(topic, int32(partition)).Checkpoint
+		saved := c.At(topic, int32(partition)).Checkpoint
 		if saved.Task.Commits > latest.Task.Commits {
 			latest = saved
 		}

@@ -34,7 +34,7 @@ func (c *Comparison) NoteInFlight(p Place, ends []int64) {
 	c.Change.LeftInFlight = append(c.Change.LeftInFlight, p.Topic)
 	if c.Rebuild != nil {
 		for partition, end := range ends {
-			c.Rebuild.compared.recordsLeft += max(0, end-c.Rebuild.compared.history.Commits.at(p.Topic, int32(partition)).Offset)
+			c.Rebuild.compared.recordsLeft += max(0, end-c.Rebuild.compared.history.Commits.At(p.Topic, int32(partition)).Offset)
 		}
 	}
 	records, needsTreatment := c.inFlight[p.Topic]
@@ -75,7 +75,7 @@ func (t *ManifestTopic) stillInFlight(commits Commits) []plan.InFlight {
 // isBehind reports whether the app has yet to reach some offsets in a topic.
 func (c Commits) isBehind(topic string, offsets []int64) bool {
 	for partition, offset := range offsets {
-		if c.at(topic, int32(partition)).Offset < offset {
+		if c.At(topic, int32(partition)).Offset < offset {
 			return true
 		}
 	}

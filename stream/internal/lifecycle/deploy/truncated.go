@@ -34,15 +34,15 @@ func (t Truncation) latestLost(w *plan.Windows) int64 {
 
 // GapBefore describes what a task lacks if it begins to reread an input partition at an offset.
 func (c Commits) GapBefore(topic string, partition int32, offset int64) checkpoint.Gap {
-	commit := c.at(topic, partition)
+	commit := c.At(topic, partition)
 	if offset == 0 && !commit.Checkpoint.Provenance.Cut {
 		return checkpoint.Gap{}
 	}
 	return new(commit.Timeline()).Before(offset, checkpoint.TopicTime(c[topic]))
 }
 
-// at returns a partition's commit, or the zero value.
-func (c Commits) at(topic string, partition int32) checkpoint.Commit {
+// At returns a partition's commit, or the zero value.
+func (c Commits) At(topic string, partition int32) checkpoint.Commit {
 	if int(partition) >= len(c[topic]) {
 		return checkpoint.Commit{}
 	}
@@ -69,7 +69,7 @@ func (c Commits) Truncations(starts plan.Offsets, reread Commits) map[string][]T
 		reached := checkpoint.TopicTime(c[topic])
 		for i := range int32(max(len(starts[topic]), len(c[topic]))) {
 			start := starts.At(topic, i)
-			own := reread.at(topic, i)
+			own := reread.At(topic, i)
 			gap := own.Checkpoint.Timeline.Gap
 			if own.Checkpoint.Task.Commits == 0 || own.Offset < start {
 				gap = c.GapBefore(topic, i, start)

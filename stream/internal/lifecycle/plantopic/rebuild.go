@@ -61,23 +61,22 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 }
 
 // ListOffsets returns each partition's [client.EarliestOffset] or [client.LatestOffset], for those of the topics that exist. The
-// latest offsets are the last stable ones.
+// latest offsets are the last stable ones. On error, it returns a partial result.
 func ListOffsets(ctx context.Context, c *client.Client, names []string, which int64) (plan.Offsets, error) {
-	all := plan.Offsets{}
 	topics, err := c.FindTopics(ctx, names)
 	if err != nil {
 		return nil, err
 	}
-	for name, topic := range topics {
-		offsets, err := c.ListOffsets(ctx, topic.All(), which, true)
-		if err != nil {
-			return nil, err
-		}
-		for p, offset := range offsets {
-			all.Set(name, p.Partition, offset)
-		}
+	var partitions []client.Partition
+	for _, topic := range topics {
+		partitions = append(partitions, topic.All()...)
 	}
-	return all, nil
+	offsets, err := c.ListOffsets(ctx, partitions, which, true)
+	all := plan.Offsets{}
+	for p, offset := range offsets {
+		all.Set(p.Topic, p.Partition, offset)
+	}
+	return all, err
 }
 
 // countProcessed returns, for each input, the number of retained offsets that the app has already processed.

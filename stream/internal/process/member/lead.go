@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
@@ -89,7 +90,7 @@ func (m *Member) changelogEnds(ctx context.Context, outline assign.Outline, memb
 	ends := make(map[plan.TaskID]uint64)
 	for _, id := range outline.Tasks() {
 		for _, topic := range outline[id.SubTopology].Changelogs {
-			ends[id] += uint64(max(0, offsets[client.Partition{Topic: topic, Partition: id.Partition}]))
+			ends[id] += uint64(max(0, offsets.At(topic, id.Partition)))
 		}
 	}
 	if err == nil {
@@ -107,23 +108,12 @@ func (m *Member) changelogEnds(ctx context.Context, outline assign.Outline, memb
 }
 
 // listChangelogEnds leaves out the changelogs that another program has yet to create.
-func (m *Member) listChangelogEnds(ctx context.Context, outline assign.Outline) (map[client.Partition]int64, error) {
+func (m *Member) listChangelogEnds(ctx context.Context, outline assign.Outline) (plan.Offsets, error) {
 	var names []string
 	for _, sub := range outline {
 		names = append(names, sub.Changelogs...)
 	}
-	if len(names) == 0 {
-		return nil, nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, endsTimeout)
 	defer cancel()
-	found, err := m.cfg.Client.Topics(ctx, names...)
-	if err != nil {
-		return nil, err
-	}
-	var partitions []client.Partition
-	for _, topic := range found {
-		partitions = append(partitions, topic.All()...)
-	}
-	return m.cfg.Client.ListOffsets(ctx, partitions, client.LatestOffset, true)
+	return plantopic.ListOffsets(ctx, m.cfg.Client, names, client.LatestOffset)
 }
