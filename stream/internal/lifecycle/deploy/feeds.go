@@ -66,16 +66,6 @@ func Reread(source string) Choice {
 	return Choice{Goal: "read the input again, provided that all of it still exists", Cost: RecomputesData, Edits: edits}
 }
 
-// AssumeFeedFormats sets [ManifestTopic.Formats] where no feed runs, as in a test. It assumes that the previous program's feeds
-// have written to each topic that the app has read.
-func (m *Manifest) AssumeFeedFormats(old *Manifest, commits Commits) {
-	for _, was := range old.Topics {
-		if now := m.topic(was); now != nil && now.Feed != "" && commits.HasRead(was.Topic) {
-			now.Formats = append(slices.Clone(was.Formats), FeedFormat{Types: was.Types})
-		}
-	}
-}
-
 // UnreadableFeeds returns a refusal for each feed whose topic has records that the program can't decode. Even
 // processed records count, because the next rebuild or reset would read them again and fail.
 func (d *Description) UnreadableFeeds() (found []Difference) {

@@ -141,12 +141,7 @@ func (d *Damages) noteStalls(explained map[client.Partition]error) {
 // readSkips returns the app's allowed skips. It creates the plan topic if necessary, because `leat app skip` writes
 // to it.
 func (d *Damages) readSkips(ctx context.Context) (plantopic.Skips, error) {
-	topic := d.cfg.Creator.PlanTopic()
-	found, err := d.cfg.Client.Topics(ctx, topic.Name)
-	if err == nil && found[topic.Name] == nil {
-		err = d.cfg.Creator.CreateInternal(ctx, []client.NewTopic{topic})
-	}
-	if err != nil {
+	if err := d.cfg.Deployer.CreatePlanTopic(ctx); err != nil {
 		return nil, err
 	}
 	return plantopic.ReadSkips(ctx, d.cfg.Client, d.cfg.App)

@@ -99,7 +99,7 @@ func (c *Cluster) Compare(p *plan.Physical) (*Deploy, error) {
 		}
 	}
 	program := deploy.NewManifest(p, c.app, layout.Partitions)
-	program.AssumeFeedFormats(c.Manifest, history.Commits)
+	assumeFeedFormats(program, c.Manifest, history.Commits)
 	var d *Deploy
 	_, err = deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
 		attempt := &Deploy{serving: c, Comparison: deploy.NewComparison(c.Manifest, edited, history)}
@@ -175,4 +175,15 @@ func (d *Deploy) Adopt(rebuilt deploy.Outcome) *Cluster {
 	next.newPartitions = d.serving.newPartitions
 	next.share(d.serving.Log)
 	return next
+}
+
+// assumeFeedFormats sets [deploy.ManifestTopic.Formats], because no feed runs here. It assumes that the previous program's feeds
+// have written to each topic that the app has read.
+func assumeFeedFormats(program, old *deploy.Manifest, commits deploy.Commits) {
+	for _, was := range old.Topics {
+		i := slices.IndexFunc(program.Topics, func(t deploy.ManifestTopic) bool { return t.Topic == was.Topic && t.Role == was.Role })
+		if i >= 0 && program.Topics[i].Feed != "" && commits.HasRead(was.Topic) {
+			program.Topics[i].Formats = append(slices.Clone(was.Formats), deploy.FeedFormat{Types: was.Types})
+		}
+	}
 }
