@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream"
@@ -64,7 +63,7 @@ func Save(ctx context.Context, cfg stream.Config, dir string, options SaveOption
 			return nil, err
 		}
 	}
-	saving, err := savepointConfig(ctx, cfg, dir, options.DryRun)
+	saving, err := savepointConfig(cfg, dir, options.DryRun)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +111,7 @@ type RestoreReport = report.Restore
 // The app won't start until then. If the savepoint is gone, restore another one or call [Reset].
 // You don't need to delete state directories.
 func Restore(ctx context.Context, cfg stream.Config, dir string, options RestoreOptions) (*RestoreReport, error) {
-	restoring, err := savepointConfig(ctx, cfg, dir, options.DryRun)
+	restoring, err := savepointConfig(cfg, dir, options.DryRun)
 	if err != nil {
 		return nil, err
 	}
@@ -124,14 +123,14 @@ func Restore(ctx context.Context, cfg stream.Config, dir string, options Restore
 	return &restored, nil
 }
 
-func savepointConfig(ctx context.Context, cfg stream.Config, dir string, dryRun bool) (savepoint.Config, error) {
+func savepointConfig(cfg stream.Config, dir string, dryRun bool) (savepoint.Config, error) {
 	if dir == "" {
 		return savepoint.Config{}, errors.New("stream: no savepoint directory was given")
 	}
 	c, err := connect(cfg)
 	return savepoint.Config{
 		App: cfg.AppID, Dir: dir, Client: c, Log: cfg.Logger, DryRun: dryRun, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg),
-		ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), Now: time.Now, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
+		ReplicationFactor: cmp.Or(cfg.ReplicationFactor, -1), AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,
 		Connect: func() (*client.Client, error) { return connect(cfg) }, Named: scope.Named{Topics: cfg.AllowTopics},
 	}, err
 }

@@ -138,7 +138,7 @@ func (d *definition) addCall(h *handler, c *callType, options []CallOption) {
 // Call requests a call to an external system. The value's type must be registered with [Entity.Call], and its JSON
 // encoding is limited to 256 KiB.
 func (d *Decision) Call(call any) {
-	h := d.def.handler(kindResult, "", reflect.TypeOf(call))
+	h := d.def.handler(kindResult, reflect.TypeOf(call))
 	if h == nil {
 		d.add(effect{}, fmt.Errorf("%T is not a call of %s: add it with Call", call, d.def.name))
 		return

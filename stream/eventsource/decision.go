@@ -152,7 +152,7 @@ func (d *Decision) Cancel[T any]() {
 }
 
 func (d *Decision) timeout(value any) (message, error) {
-	h := d.def.handler(kindTimeout, "", reflect.TypeOf(value))
+	h := d.def.handler(kindTimeout, reflect.TypeOf(value))
 	if h == nil {
 		return message{}, fmt.Errorf("%T is not a timeout of %s: add it with Timeout", value, d.def.name)
 	}

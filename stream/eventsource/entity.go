@@ -283,7 +283,7 @@ func (d *definition) check() []string {
 	for r, h := range d.handlers {
 		switch r.kind {
 		case kindOutcome:
-			if h.other.handler(kindCommand, "", h.goType) == nil {
+			if h.other.handler(kindCommand, h.goType) == nil {
 				mistakes = append(mistakes, fmt.Sprintf("it sends %s to %s, which has no such command: add it there with Command", h.name, r.other))
 			}
 		case kindEvent:
@@ -304,8 +304,8 @@ func (d *definition) event(t reflect.Type) *eventType {
 }
 
 // handler returns the handler for a Go type, or nil.
-func (d *definition) handler(k kind, other string, t reflect.Type) *handler {
-	if h := d.handlers[route{k, other, storedName(t)}]; h != nil && h.goType == t {
+func (d *definition) handler(k kind, t reflect.Type) *handler {
+	if h := d.handlers[route{k, "", storedName(t)}]; h != nil && h.goType == t {
 		return h
 	}
 	return nil

@@ -237,7 +237,7 @@ func (d *definition) encodeCommand(key string, c Command) (message, error) {
 }
 
 func (d *definition) commandMessage(c Command) (m message, err error) {
-	h := d.handler(kindCommand, "", reflect.TypeOf(c.Data))
+	h := d.handler(kindCommand, reflect.TypeOf(c.Data))
 	if h == nil {
 		return m, fmt.Errorf("%T is not a command of %s: add it with Command", c.Data, d.name)
 	}

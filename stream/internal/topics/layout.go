@@ -15,26 +15,26 @@ import (
 )
 
 // LayOut computes the layout from the plan and the cluster's topics. It treats the outputs in assumed as if they
-// existed. ran reports whether the app's plan topic exists.
-func (set *Set) LayOut(ctx context.Context, assumed ...string) (ran bool, err error) {
+// existed.
+func (set *Set) LayOut(ctx context.Context, assumed ...string) error {
 	manifest := plan.ManifestTopicName(set.app)
 	names := set.Names()
 	if slices.Contains(names, manifest) {
-		return false, fmt.Errorf("the topology uses topic %q, which contains the plan of the app: use another topic or AppID", manifest)
+		return fmt.Errorf("the topology uses topic %q, which contains the plan of the app: use another topic or AppID", manifest)
 	}
 	topics, err := set.client.Topics(ctx, append(names, manifest)...)
 	if err != nil {
-		return false, err
+		return err
 	}
 	if missing := set.missingTopics(topics, assumed); len(missing) > 0 {
 		late, err := set.client.NeededTopics(ctx, missing...)
 		if err != nil {
-			return false, err
+			return err
 		}
 		topics = maps.Collect(maps.All(topics)) // copy before modifying, because other callers may share the map
 		maps.Copy(topics, late)
 	}
-	_, ran = topics[manifest]
+	_, ran := topics[manifest]
 	counts := make(map[string]int32)
 	for name, t := range topics {
 		counts[name] = max(int32(len(t.Partitions)), set.assumed[name])
@@ -44,28 +44,28 @@ func (set *Set) LayOut(ctx context.Context, assumed ...string) (ran bool, err er
 	}
 	set.assumeOwnEvents(counts)
 	if err := set.assumeFeeds(ctx, counts); err != nil {
-		return ran, err
+		return err
 	}
 	if err := set.checkFeeds(ctx); err != nil {
-		return ran, err
+		return err
 	}
 	if ran && set.drain {
 		if err := set.keepSinkPartitions(ctx, counts); err != nil {
-			return ran, err
+			return err
 		}
 	}
 	set.ids.Note(topics)
 	layout, err := assign.NewLayout(set.plan, set.app, counts)
 	if err != nil {
-		return ran, err // keep the previous layout, which a running process needs in order to shut down
+		return err // keep the previous layout, which a running process needs in order to shut down
 	}
 	if ran {
 		if layout, err = set.keepRewoundPartitions(ctx, layout, counts); err != nil {
-			return ran, err
+			return err
 		}
 	}
 	set.layout.Store(layout)
-	return ran, nil
+	return nil
 }
 
 // keepRewoundPartitions returns a layout in which the tables that a reset has deleted get their earlier partition counts, so that

@@ -109,7 +109,7 @@ func (s *save) extendCopy(ctx context.Context, t *topic, i int, c *partCopy) err
 		if err := s.appendTo(ctx, t, i, c); err != nil {
 			return err
 		}
-		mayMissDeletions := hasGrown && t.isCompacted() && t.tombstones.MayHaveExpired(s.Now().Sub(previous))
+		mayMissDeletions := hasGrown && t.isCompacted() && t.tombstones.MayHaveExpired(time.Since(previous))
 		if !mayMissDeletions {
 			return nil
 		}

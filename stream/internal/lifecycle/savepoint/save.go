@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/rs/zerolog"
 
@@ -40,7 +39,6 @@ type Config struct {
 	AcceptDuplicatesIn []string
 	Codec              record.Codec
 	ReplicationFactor  int16
-	Now                func() time.Time
 	// Connect returns another client. A save needs one for each app that it pauses.
 	Connect func() (*client.Client, error)
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
@@ -27,7 +28,7 @@ import (
 // copied. An app may be paused meanwhile, so a repeated survey must not take longer for larger state.
 func (s *save) survey(ctx context.Context) (err error) {
 	s.findings = findings{whole: map[string]bool{}, events: map[string]string{}, fed: map[string]string{}}
-	s.index = index{Format: format, ID: rand.Text(), Time: s.Now().UTC(), Retired: s.Retire}
+	s.index = index{Format: format, ID: rand.Text(), Time: time.Now().UTC(), Retired: s.Retire}
 	s.Cluster, err = s.Client.ClusterID(ctx)
 	if err != nil {
 		return err

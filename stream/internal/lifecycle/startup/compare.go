@@ -121,7 +121,7 @@ func (c *Checker) Check(ctx context.Context) error {
 		return err
 	}
 	createdAtStart := slices.DeleteFunc(missing, func(name string) bool { return !slices.Contains(c.topics.Plan().MessageTopics(), name) })
-	if _, err := c.topics.LayOut(ctx, createdAtStart...); err != nil {
+	if err := c.topics.LayOut(ctx, createdAtStart...); err != nil {
 		return err
 	}
 	compared, err := c.comparePlans(ctx, nil, c.topics.Manifest(), admittedStage) // as after a reset

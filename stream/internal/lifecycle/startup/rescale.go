@@ -18,7 +18,7 @@ func (d *Deployer) PrepareRescale(ctx context.Context, next *deploy.Manifest, pa
 	d.rescales = true
 	d.topics.UseRebuilds(next.Rebuilds())
 	d.topics.AssumePartitions(partitions)
-	if _, err := d.topics.LayOut(ctx); err != nil {
+	if err := d.topics.LayOut(ctx); err != nil {
 		return err
 	}
 	d.client.ExpectTopics()
@@ -38,7 +38,7 @@ func (d *Deployer) PrepareRescale(ctx context.Context, next *deploy.Manifest, pa
 // layOut calls [topics.Set.LayOut]. If the topics no longer fit the plan, and it can tell what has changed since the last run, it adds
 // the cause and a remedy to the error.
 func (c *Checker) layOut(ctx context.Context, missing ...string) error {
-	_, wrong := c.topics.LayOut(ctx, missing...)
+	wrong := c.topics.LayOut(ctx, missing...)
 	if wrong == nil {
 		return nil
 	}
