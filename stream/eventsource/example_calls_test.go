@@ -11,18 +11,17 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-var errDeclined = errors.New("the card was declined")
-
-// chargeCard stands in for a payment service client.
-func chargeCard(_ context.Context, _, card string) (Receipt, error) {
-	if card != "4242" {
-		return Receipt{}, errDeclined
-	}
-	return Receipt{17}, nil
-}
-
 func ExampleEntity_Call() {
 	type Order struct{ Status string }
+
+	// chargeCard stands in for a payment service client.
+	errDeclined := errors.New("the card was declined")
+	chargeCard := func(_ context.Context, _, card string) (Receipt, error) {
+		if card != "4242" {
+			return Receipt{}, errDeclined
+		}
+		return Receipt{17}, nil
+	}
 
 	charge := func(ctx context.Context, r eventsource.Request[Charge]) (Receipt, error) {
 		receipt, err := chargeCard(ctx, r.ID, r.Data.Card)

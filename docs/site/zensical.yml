@@ -1,22 +1,14 @@
-# The documentation site. Build it with .ci/site. hooks.py chooses the pages and the navigation.
+# The documentation site. Build it with .ci/site. assemble.py chooses the pages, and adds the navigation.
 site_name: Leat
-site_description: Stream processing in Go, with exactly-once results and a built-in log
-docs_dir: static
-hooks: [hooks.py]
-
-strict: true # every warning fails the build
-validation:
-  absolute_links: warn
-  unrecognized_links: warn
-  anchors: warn
-  omitted_files: ignore # source listings are reached through links
+site_description: Exactly-once stream processing in Go, with a built-in Kafka-compatible broker
+docs_dir: pages
+site_dir: html
 
 theme:
-  name: material
   font: false # use the reader's fonts, so that the site loads nothing from other hosts
   favicon: favicon.svg
   icon:
-    logo: material/waves
+    logo: lucide/waves
   palette: # follows the system setting, as the pictures do
     - { media: "(prefers-color-scheme: light)", scheme: default, primary: teal, accent: teal }
     - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: teal, accent: teal }
@@ -26,16 +18,16 @@ theme:
     - navigation.sections
     - navigation.tabs
     - search.highlight
+    - toc.follow
 extra_css: [site.css]
 
-plugins:
-  - search:
-      separator: '[\s\-,:()\[\]"`/*]+|\.(?!\d)' # also splits code, so that "Slog" finds "stream.Slog(logger)"
-
 markdown_extensions:
+  - attr_list # for the anchors of the API reference
+  - md_in_html # for its examples
+  - tables
   - pymdownx.highlight
   - pymdownx.superfences
   - mdx_truly_sane_lists # nests lists at two spaces, as GitHub does
   - toc:
       permalink: true
-      slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } } # GitHub's anchors
+      slugify: { object: pymdownx.slugs.slugify, kwds: { case: lower } } # GitHub's anchors
