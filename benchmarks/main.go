@@ -10,8 +10,9 @@
 //	go run -C benchmarks . large [FLAGS]
 //
 // Without arguments it prints the cost of operators and of the start of a broker. peers compares Leat with its competitors, and scale
-// measures what partitions, processes and a network cost. With report, both put their results into docs/benchmarks.md. goals measures
-// the figures for which we have set goals, and prints them as a table. large measures state that far exceeds a container's memory.
+// measures what partitions, processes and a network cost. With report, peers puts its results into docs/benchmarks.md, and scale into
+// docs/contributing/measurements.md. goals measures the figures for which we have set goals, and prints them as a table. large measures
+// state that far exceeds a container's memory.
 package main
 
 import (

@@ -72,7 +72,7 @@ var scaleRows = []row{
 // Scale runs the command with the arguments that follow "scale".
 func Scale(args []string) error {
 	if len(args) > 0 && args[0] == "report" {
-		return updateScale(document, args[1:])
+		return updateScale("../docs/contributing/measurements.md", args[1:])
 	}
 	var o options
 	var all []workload
