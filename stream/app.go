@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/stream/internal/process/runner"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/internal/sse"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
@@ -39,6 +40,8 @@ type App struct {
 	ran     atomic.Bool
 	process atomic.Pointer[process] // nil unless the App is connected
 	writers sharedWriters
+	// shutdowns tells [App.ServeChanges] when its server shuts down.
+	shutdowns sse.Shutdowns
 	// follower is set only in the temporary App that rebuilds another App's stores. It tracks that other App's progress.
 	follower *rebuild.Follower
 	// preload is set together with follower. It runs the other App's new sources.

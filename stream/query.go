@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/bridge"
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
@@ -168,22 +167,25 @@ func (v *WindowView[K, V]) Get(ctx context.Context, key topology.WindowedKey[K],
 // Fetch yields a key's windows that start between from and to, inclusive, ordered by start time. For sessions, it
 // yields those that overlap the interval, ordered by end time. Iteration stops after an error.
 func (v *WindowView[K, V]) Fetch(ctx context.Context, key K, from, to time.Time, opts ...QueryOption) iter.Seq2[Entry[topology.WindowedKey[K], V], error] {
-	return v.ranging(ctx, opts, func() (query.Request, error) {
-		window := topology.Window{Start: 0, End: v.rows.WindowSize()}
-		stored, err := v.rows.AppendKey(nil, topology.WindowedKey[K]{Key: key, Window: window})
-		if err != nil {
-			return query.Request{}, err
-		}
-		req := v.span(from, to)
-		req.Key = query.KeyPart(v.rows.Kind(), stored)
-		req.OneKey = true
-		return req, nil
-	})
+	return v.ranging(ctx, opts, func() (query.Request, error) { return v.spanOf(key, from, to) })
 }
 
 // FetchAll is like [WindowView.Fetch], but yields the windows of all keys, ordered by time and then by encoded key.
 func (v *WindowView[K, V]) FetchAll(ctx context.Context, from, to time.Time, opts ...QueryOption) iter.Seq2[Entry[topology.WindowedKey[K], V], error] {
 	return v.ranging(ctx, opts, func() (query.Request, error) { return v.span(from, to), nil })
+}
+
+// spanOf returns a request for one key's windows between from and to.
+func (v *WindowView[K, V]) spanOf(key K, from, to time.Time) (query.Request, error) {
+	window := topology.Window{Start: 0, End: v.rows.WindowSize()}
+	stored, err := v.rows.AppendKey(nil, topology.WindowedKey[K]{Key: key, Window: window})
+	if err != nil {
+		return query.Request{}, err
+	}
+	req := v.span(from, to)
+	req.Key = query.KeyPart(v.rows.Kind(), stored)
+	req.OneKey = true
+	return req, nil
 }
 
 // span returns a request for the windows between from and to.
@@ -250,15 +252,8 @@ type selection func() (query.Request, error)
 
 // ranging returns an iterator over some rows. An error ends the range.
 func (v *storeView[K, V]) ranging(ctx context.Context, opts []QueryOption, rows selection) iter.Seq2[Entry[K, V], error] {
-	if v.err != nil {
-		return func(yield func(Entry[K, V], error) bool) { yield(Entry[K, V]{}, v.err) }
-	}
 	return func(yield func(Entry[K, V], error) bool) {
-		req, err := rows()
-		if err == nil {
-			err = v.scan(ctx, req, queryOptionsOf(opts), yield)
-		}
-		if err != nil {
+		if err := v.scan(ctx, opts, rows, yield); err != nil {
 			yield(Entry[K, V]{}, err)
 		}
 	}
@@ -266,27 +261,15 @@ func (v *storeView[K, V]) ranging(ctx context.Context, opts []QueryOption, rows 
 
 // request returns a request addressed to the key's partition, with From set to the encoded key.
 func (v *storeView[K, V]) request(ctx context.Context, key K, opts []QueryOption) (*query.Service, query.Request, error) {
-	if v.err != nil {
-		return nil, query.Request{}, v.err
-	}
-	running, err := v.app.awaitProcess(ctx)
+	q, req, partitions, err := v.prepare(ctx, opts, func() (query.Request, error) {
+		stored, err := v.rows.AppendKey([]byte{}, key)
+		return query.Request{From: stored, LatestStart: math.MaxInt64, OneKey: true, Key: query.KeyPart(v.rows.Kind(), stored)}, err
+	})
 	if err != nil {
-		return nil, query.Request{}, err
+		return nil, req, err
 	}
-	q := running.queries
-	o := queryOptionsOf(opts)
-	stored, err := v.rows.AppendKey([]byte{}, key)
-	if err != nil {
-		return nil, query.Request{}, err
-	}
-	if o.partition < 0 {
-		o.partition = client.PartitionOf(query.KeyPart(v.rows.Kind(), stored), q.Partitions(v.sub))
-	}
-	req := query.Request{
-		Task: plan.TaskID{SubTopology: v.sub, Partition: o.partition}, Store: v.rows.Store(), From: stored,
-		LatestStart: math.MaxInt64, MaxStaleness: o.staleness, Here: o.here,
-	}
-	req.Include(o.after)
+	req.Task.Partition = partitions[0]
+	req.OneKey = v.rows.Kind() == state.Window // the window may have to be merged from time slices, so select them by key
 	return q, req, nil
 }
 
@@ -297,10 +280,6 @@ func (v *storeView[K, V]) get(ctx context.Context, key K, opts []QueryOption) (e
 	}
 	req.To = append(slices.Clip(req.From), 0)
 	req.Limit = 1
-	if v.rows.Kind() == state.Window { // the window may have to be merged from time slices, so select them by key
-		req.Key = query.KeyPart(state.Window, req.From)
-		req.OneKey = true
-	}
 	for r, err := range q.Rows(ctx, req, []int32{req.Task.Partition}) {
 		if err != nil {
 			return e, false, err
@@ -318,30 +297,11 @@ func (v *storeView[K, V]) entry(r query.Row) (e Entry[K, V], found bool, err err
 }
 
 // scan yields the rows of one or all partitions in order.
-func (v *storeView[K, V]) scan(ctx context.Context, req query.Request, o queryOptions, yield func(Entry[K, V], error) bool) error {
-	running, err := v.app.awaitProcess(ctx)
+func (v *storeView[K, V]) scan(ctx context.Context, opts []QueryOption, rows selection, yield func(Entry[K, V], error) bool) error {
+	q, req, partitions, err := v.prepare(ctx, opts, rows)
 	if err != nil {
 		return err
 	}
-	q := running.queries
-	req.Include(o.after)
-	req.Store = v.rows.Store()
-	req.Reverse = o.reverse
-	req.MaxStaleness = o.staleness
-	req.Here = o.here
-	req.Limit = query.PageRows
-	var partitions []int32
-	switch {
-	case o.partition >= 0:
-		partitions = []int32{o.partition}
-	case req.OneKey:
-		partitions = []int32{client.PartitionOf(req.Key, q.Partitions(v.sub))}
-	default:
-		for p := range q.Partitions(v.sub) {
-			partitions = append(partitions, p)
-		}
-	}
-	req.Task.SubTopology = v.sub
 	for r, err := range q.Rows(ctx, req, partitions) {
 		if err != nil {
 			return err
@@ -352,4 +312,39 @@ func (v *storeView[K, V]) scan(ctx context.Context, req query.Request, o queryOp
 		}
 	}
 	return nil
+}
+
+// prepare waits until the App has connected. It returns the request for a range, and the partitions to send it to.
+func (v *storeView[K, V]) prepare(ctx context.Context, opts []QueryOption, rows selection) (q *query.Service, req query.Request, partitions []int32, err error) {
+	if v.err != nil {
+		return nil, req, nil, v.err
+	}
+	req, err = rows()
+	if err != nil {
+		return nil, req, nil, err
+	}
+	running, err := v.app.awaitProcess(ctx)
+	if err != nil {
+		return nil, req, nil, err
+	}
+	q = running.queries
+	o := queryOptionsOf(opts)
+	req.Include(o.after)
+	req.Store = v.rows.Store()
+	req.Task.SubTopology = v.sub
+	req.Reverse = o.reverse
+	req.MaxStaleness = o.staleness
+	req.Here = o.here
+	req.Limit = query.PageRows
+	switch {
+	case o.partition >= 0:
+		partitions = []int32{o.partition}
+	case req.OneKey:
+		partitions = []int32{client.PartitionOf(req.Key, q.Partitions(v.sub))}
+	default:
+		for p := range q.Partitions(v.sub) {
+			partitions = append(partitions, p)
+		}
+	}
+	return q, req, partitions, nil
 }

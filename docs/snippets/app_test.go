@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
@@ -57,6 +58,22 @@ func lastHour(ctx context.Context, app *stream.App, minutes *topology.WindowedTa
 	return lines, nil
 }
 
+func printTotals(ctx context.Context, app *stream.App, totals *topology.Table[string, int]) error {
+	for change, err := range app.Table(totals).WatchAll(ctx) {
+		if err != nil {
+			return err
+		}
+		fmt.Println(change.Kind, change.Key, change.Value)
+	}
+	return nil
+}
+
+func serveTotals(mux *http.ServeMux, app *stream.App, totals *topology.Table[string, int]) {
+	mux.HandleFunc("GET /totals/{product}", func(w http.ResponseWriter, r *http.Request) {
+		app.ServeChanges(w, r, app.Table(totals).Watch(r.Context(), r.PathValue("product")))
+	})
+}
+
 func TestAppOnABroker(t *testing.T) {
 	b := brokertest.Start(t, brokertest.Set("group.initial.rebalance.delay.ms", "0"))
 	config := stream.Config{Bootstrap: []string{b.Addr()}}
@@ -91,6 +108,12 @@ func TestAppOnABroker(t *testing.T) {
 		lines, _ := lastHour(ctx, app, minutes)
 		return total == 2 && found && err == nil && len(lines) == 1
 	})
+	serveTotals(http.NewServeMux(), app, totals)
+	canceled, cancel := context.WithCancel(ctx)
+	cancel()
+	if err := printTotals(canceled, app, totals); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestBrokerSetting(t *testing.T) {

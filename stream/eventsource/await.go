@@ -5,7 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 )
+
+// awaitAtShutdown is how long an AwaitHandler keeps waiting after its server has begun to shut down. Most sagas finish in
+// that time. The others may be waiting for a new version, which can't take over until this process has left.
+const awaitAtShutdown = 3 * time.Second
 
 // Await blocks until reached returns true for the key's state, and returns that state and its version. Use it to wait
 // for a saga to finish:
@@ -70,7 +75,7 @@ func (c *connection) await(ctx context.Context, key string, s *snapshot, reached
 // most three more seconds.
 func (c *Client[S]) AwaitHandler(reached func(S) bool) http.Handler {
 	return c.conn.stateHandler(func(ctx context.Context, r *http.Request) (any, int64, error) {
-		patience, cancel := c.conn.shutdowns.limit(ctx, awaitAtShutdown)
+		patience, cancel := c.conn.shutdowns.Limit(ctx, awaitAtShutdown)
 		defer cancel()
 		return c.await(ctx, patience, r.PathValue("key"), reached)
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/replies"
 	"github.com/leatlog/leat/stream/internal/process/coalesce"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/internal/sse"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -47,7 +48,7 @@ type connection struct {
 	// warnOfEvents ensures that only the first [Reply.EventsErr] is logged.
 	warnOfEvents sync.Once
 	// shutdowns tells the HTTP handlers when their server shuts down.
-	shutdowns shutdowns
+	shutdowns sse.Shutdowns
 	// lossChecks asks whether the events topic is lost, see [connection.untilLost].
 	lossChecks interface { // an interface, because the generic type would slow down every user's build
 		Fresh(context.Context) (struct{}, error)

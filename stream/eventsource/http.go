@@ -15,15 +15,11 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/sse"
 )
 
-const (
-	// requestTimeout limits how long a handler waits for the entity's reply, and how long a write to the HTTP client may
-	// block.
-	requestTimeout = 30 * time.Second
-	// heartbeat is how often an idle event stream sends a comment line, which keeps proxies from closing the connection.
-	heartbeat = 15 * time.Second
-)
+// requestTimeout limits how long a handler waits for the entity's reply.
+const requestTimeout = 30 * time.Second
 
 // Handler returns an HTTP handler that decodes the JSON request body as a C and sends it as a command. See
 // [Client.Serve] for the headers and the response.
@@ -295,45 +291,23 @@ func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
 		WriteError(w, fmt.Errorf("%w: %w", ErrInvalid, err))
 		return
 	}
-	ctx, cancel := c.shutdowns.limit(r.Context(), 0)
+	ctx, cancel := c.shutdowns.Limit(r.Context(), 0)
 	defer cancel()
-	chunks := make(chan string)
-	go func() {
-		defer close(chunks)
+	sse.Serve(ctx, w, func(send func(string) bool) {
 		for e, err := range c.events(ctx, key, after.complete, (*reading).follow) {
 			if err == nil && !placeAfter(e).isAfter(after) {
 				continue
 			}
 			data, encodeErr := json.Marshal(&e)
-			chunk := fmt.Sprintf("id: %s\ndata: %s\n\n", placeAfter(e), data)
-			if err = cmp.Or(err, encodeErr); err != nil { // the stream ends, and a browser reconnects
+			if err = cmp.Or(err, encodeErr); err != nil {
 				c.logFailedRequest(err)
 				_, response := responseTo(err)
-				chunk = fmt.Sprintf("event: failure\ndata: %q\n\n", response.Reason)
+				send(sse.Failure(response.Reason))
+				return
 			}
-			select {
-			case chunks <- chunk:
-			case <-ctx.Done():
-			}
-			if err != nil || ctx.Err() != nil {
+			if !send(fmt.Sprintf("id: %s\ndata: %s\n\n", placeAfter(e), data)) {
 				return
 			}
 		}
-	}()
-	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("Cache-Control", "no-store")
-	control := http.NewResponseController(w)
-	ticker := time.NewTicker(heartbeat)
-	defer ticker.Stop()
-	for chunk, open := ":\n\n", true; open; {
-		_ = control.SetWriteDeadline(time.Now().Add(requestTimeout)) // fails only if the ResponseWriter doesn't support deadlines
-		if _, err := io.WriteString(w, chunk); err != nil || control.Flush() != nil {
-			return
-		}
-		select {
-		case chunk, open = <-chunks:
-		case <-ticker.C:
-			chunk = ":\n\n"
-		}
-	}
+	})
 }

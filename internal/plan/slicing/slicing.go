@@ -75,14 +75,19 @@ func (s *Store) Range(from, to int64) (low, high []byte) {
 func (s *Store) Retained(rows state.Reader) (int64, error) {
 	var first int64
 	err := rows.Scan(statekey.WindowKey(nil, -1, nil), nil, false, func(key, row []byte) bool {
-		time, _, _ := statekey.SplitWindowKey(row)
-		if len(key) == statekey.WindowStartSize { // the row that holds the store's event time
-			time -= s.retention - 1
-		}
-		first = max(first, time)
+		first = max(first, s.RetainedBy(key, row))
 		return true
 	})
 	return first, err
+}
+
+// RetainedBy is like [Store.Retained], but considers only one of the operator's metadata rows.
+func (s *Store) RetainedBy(key, row []byte) int64 {
+	time, _, _ := statekey.SplitWindowKey(row)
+	if len(key) == statekey.WindowStartSize { // the row that holds the store's event time
+		return time - (s.retention - 1)
+	}
+	return time
 }
 
 // Row is a row of a store.

@@ -93,7 +93,7 @@ func (r Reader[K, V]) AppendKey(dst []byte, key K) ([]byte, error) {
 }
 
 // Decode decodes a row. timestamp is the row's event time in Unix milliseconds or, in a versioned store, the time
-// from which the version is valid. found is false if the row marks a deletion, or if a derived table filters it out.
+// from which the version is valid. found is false if the row is nil or marks a deletion, or if a derived table filters it out.
 func (r Reader[K, V]) Decode(storeKey, stored []byte) (key K, value V, timestamp int64, found bool, err error) {
 	raw, timestamp, encoded, ok := r.split(storeKey, stored)
 	if !ok {
@@ -128,6 +128,9 @@ func (r Reader[K, V]) split(storeKey, stored []byte) (key []byte, timestamp int6
 		return key, timestamp, value, ok
 	}
 	key, ok = ChangelogKey(nil, r.spec.Kind, storeKey)
+	if ok && stored == nil { // a tombstone
+		return key, 0, nil, true
+	}
 	if !ok || len(stored) < TimestampSize {
 		return nil, 0, nil, false
 	}

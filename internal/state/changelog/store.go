@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -20,7 +21,7 @@ type Writer interface {
 }
 
 // Store is a [plan.Store] backed by a changelog. Restore it and call [Store.WriteTo] before the first write. A Store
-// is not safe for concurrent use, but its Engine is.
+// is not safe for concurrent use, except for the methods of [Committed].
 type Store struct {
 	*logged
 	writer   Writer
@@ -32,7 +33,23 @@ type Store struct {
 	written  uint64 // fingerprint of the last record since the last Commit or Abort, or 0
 	// failed is set once a write to the engine has failed. The engine may have lost rows, so a checkpoint would lie.
 	failed bool
+	// applying is set before a commit reaches the engine, and applied afterward.
+	applied, applying atomic.Int64
 }
+
+// Committed is the part of a restored [Store] that other goroutines may use.
+type Committed interface {
+	Engine() state.Engine
+	LogID() state.LogID
+	Applied() int64
+	Applying() int64
+}
+
+// Applied returns a changelog offset. Later reads of the engine will reflect every record before that offset.
+func (s *Store) Applied() int64 { return s.applied.Load() }
+
+// Applying returns a changelog offset. Earlier reads of the engine have reflected no record from that offset on.
+func (s *Store) Applying() int64 { return s.applying.Load() }
 
 // noteFailure returns err, and sets s.failed unless err is nil.
 func (s *Store) noteFailure(err error) error {
@@ -173,6 +190,8 @@ func (s *Store) Restored(ctx context.Context) error {
 	s.position.Last = s.restorer.last
 	s.strays = s.restorer.strays
 	s.restorer = nil
+	s.applying.Store(s.position.Offset)
+	s.applied.Store(s.position.Offset)
 	return s.begin(s.position.Offset)
 }
 
@@ -188,11 +207,14 @@ func (s *Store) End() int64 {
 // Commit applies the writes since the last Commit to the engine. Call it after their changelog records are committed.
 // After an error, close the store and open it again.
 func (s *Store) Commit() error {
+	end := s.End()
+	s.applying.Store(end)
 	if err := s.logged.Commit(); err != nil {
 		return s.noteFailure(err)
 	}
+	s.applied.Store(end)
 	if s.writer != nil {
-		s.position.Offset = s.End()
+		s.position.Offset = end
 		if s.written != 0 {
 			s.position.Last = state.RecordID{Offset: s.position.Offset - 1, Fingerprint: s.written}
 			s.written = 0

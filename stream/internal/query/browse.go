@@ -96,7 +96,7 @@ func (b *browsing) parse(parameters url.Values) (err error) {
 		if err != nil || len(raw) < 4 {
 			return fmt.Errorf("cursor is %q: use the previous page's \"next\" field", text)
 		}
-		b.cursor = &Row{partition: int32(binary.BigEndian.Uint32(raw)), Key: raw[4:]}
+		b.cursor = &Row{Partition: int32(binary.BigEndian.Uint32(raw)), Key: raw[4:]}
 	}
 	if text := parameters.Get("key"); text != "" {
 		b.key, err = b.format.ParseKey(text)
@@ -144,7 +144,7 @@ func (b *browsing) requestOf(partition int32) Request {
 		return req
 	}
 	limit := b.cursor.Key
-	if shown := partition < b.cursor.partition; shown != req.Reverse {
+	if shown := partition < b.cursor.Partition; shown != req.Reverse {
 		limit = append(slices.Clip(limit), 0)
 	}
 	if req.Reverse {
@@ -170,7 +170,7 @@ func (b *browsing) read(ctx context.Context, q *Service) (status.Rows, error) {
 			return out, err
 		}
 		if len(out.Rows) == browseRows || seen == browseBudget {
-			out.Next = fmt.Sprintf("%08x%x", r.partition, r.Key)
+			out.Next = fmt.Sprintf("%08x%x", r.Partition, r.Key)
 			return out, nil
 		}
 		if shown, matches := b.show(r); matches {
@@ -226,7 +226,7 @@ func (b *browsing) show(r Row) (out status.Row, matches bool) {
 		return out, false
 	}
 	out.Key = b.format.Key(key)
-	out.Partition = r.partition
+	out.Partition = r.Partition
 	switch {
 	case !strings.HasPrefix(out.Key, b.prefix):
 		return out, false

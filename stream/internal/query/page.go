@@ -61,14 +61,16 @@ type Request struct {
 	Here bool `json:"-"`
 	// slices is set by the answering process if the store holds time slices, from which windows are merged.
 	slices *slicing.Store
+	// seam is set if changelog records will follow the rows.
+	seam *seam
 }
 
 // Row is an encoded row of a store.
 type Row struct {
 	Key   []byte `json:"key"`
 	Value []byte `json:"value"`
-	// partition is the partition that the row came from. NextRow sets it.
-	partition int32
+	// Partition is the partition that the row came from. It isn't set within a [Page].
+	Partition int32 `json:"-"`
 }
 
 // Page is one batch of the requested rows, in order.
@@ -83,6 +85,8 @@ type Page struct {
 	Clock []byte `json:"clock,omitempty"`
 	// Retained is the retention cutoff of a store that holds time slices. See slicing.Store.Retained.
 	Retained int64 `json:"retained,omitempty"`
+	// Mark is zero if the answering process was built with Leat 0.2.
+	Mark Mark `json:"mark,omitzero"`
 }
 
 // local answers a request from a task of this process.
@@ -112,7 +116,10 @@ func (q *Service) local(ctx context.Context, req Request) (Page, error) {
 		}
 	}
 	req.slices = slicing.Of(t.Sub, req.Store)
-	p, err := readPage(t.Engines[store], t.Sub.Stores[store].Kind, req)
+	committed := t.Stores[store]
+	applied := committed.Applied()
+	p, err := readPage(committed.Engine(), t.Sub.Stores[store].Kind, req)
+	p.Mark = Mark{Changelog: Changelog{q.stores[req.Store].identity, committed.LogID()}, AtLeast: applied, AtMost: committed.Applying()}
 	switch {
 	case errors.Is(err, state.ErrClosed): // the task has just left
 		return Page{}, q.absent(req.Task)
@@ -315,13 +322,16 @@ func NextRow(ctx context.Context, readers []*Reader, reverse bool) (best Row, fo
 		return Row{}, false, nil
 	}
 	from.page.Rows = from.page.Rows[1:]
-	best.partition = from.request.Task.Partition
+	best.Partition = from.request.Task.Partition
 	return best, true, nil
 }
 
 // Page answers a request from whichever process has the task, and waits out temporary conditions. A request names its
 // first key, so a range continues without duplicates or gaps if its task moves between two pages.
 func (q *Service) Page(ctx context.Context, req Request) (Page, error) {
+	if req.seam != nil {
+		return Retry(ctx, func() (Page, error) { return req.seam.read(ctx, q, req) })
+	}
 	return Retry(ctx, func() (Page, error) { return q.attempt(ctx, req) })
 }
 

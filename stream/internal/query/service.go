@@ -1,5 +1,7 @@
 // Package query answers interactive queries. It reads pages of encoded rows from local stores, and forwards requests
-// for other partitions to their owners. It also serves the query port, which provides the app's health and the
+// for other partitions to their owners. A watch adds the changes from a store's changelog, see [Service.Watch].
+//
+// The package also serves the query port, which provides the app's health and the
 // console's data. The typed query API is in package stream.
 package query
 
@@ -95,6 +97,7 @@ type Service struct {
 	directory *directory
 	// successor is nil until a query needs it.
 	successor atomic.Pointer[successor]
+	feeds     feeds
 	closed    chan struct{}
 	// isPrivate is set if there is a port, and its callers need credentials or must be on this machine.
 	isPrivate bool
@@ -110,6 +113,8 @@ type storeInfo struct {
 	spec     state.Spec
 	sub      int
 	identity string
+	// windows is nil unless the store belongs to a windowed operator.
+	windows *plan.Windows
 }
 
 // identify returns a string that stays the same across a deploy if the deploy keeps the store's rows. The changelog's
@@ -124,11 +129,21 @@ func identify(m *deploy.Manifest, name string) string {
 	return fmt.Sprint(m.Structure())
 }
 
+func windowsOf(sub *plan.SubTopology, store string) *plan.Windows {
+	for _, o := range sub.Operators {
+		if o.Store == store {
+			return o.Windows
+		}
+	}
+	return nil
+}
+
 // Start returns a service, and opens the query port unless it is off.
 func Start(cfg Config) (q *Service, err error) {
 	manifest := cfg.Topics.Manifest()
 	q = &Service{cfg: cfg, stores: map[string]storeInfo{}, flow: manifest.Flow()}
 	q.closed = make(chan struct{})
+	q.feeds.byStore = map[string]*feed{}
 	q.tenure.outdated = make(chan struct{})
 	q.directory = newDirectory(func(ctx context.Context) (*client.GroupDescription, error) {
 		return cfg.Client.DescribeGroup(ctx, cfg.App)
@@ -136,7 +151,7 @@ func Start(cfg Config) (q *Service, err error) {
 	for i := range cfg.Plan.SubTopologies {
 		q.counts = append(q.counts, cfg.Topics.TaskCount(i))
 		for _, spec := range cfg.Plan.SubTopologies[i].Stores {
-			q.stores[spec.Name] = storeInfo{spec: spec, sub: i, identity: identify(manifest, spec.Name)}
+			q.stores[spec.Name] = storeInfo{spec: spec, sub: i, identity: identify(manifest, spec.Name), windows: windowsOf(&cfg.Plan.SubTopologies[i], spec.Name)}
 		}
 	}
 	q.client, err = status.NewClient(cfg.Port.Credentials(), cfg.Monitor.Log)
@@ -206,9 +221,10 @@ func (q *Service) Address() string { return q.address }
 // Partitions returns the number of tasks of a sub-topology.
 func (q *Service) Partitions(sub int) int32 { return q.counts[sub] }
 
-// Close closes the query port and the connections to other processes.
+// Close ends the watches, and closes the query port and the connections to other processes.
 func (q *Service) Close() {
 	close(q.closed)
+	q.feeds.close()
 	ctx, cancel := context.WithTimeout(context.Background(), stopQueries)
 	defer cancel()
 	if err := q.http.Shutdown(ctx); err != nil {

@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"slices"
 
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/slicing"
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
@@ -15,23 +13,30 @@ import (
 // Rows yields the matching rows from the given partitions, in order. It stops after an error.
 func (q *Service) Rows(ctx context.Context, req Request, partitions []int32) iter.Seq2[Row, error] {
 	rows := q.allRows(ctx, req, partitions)
-	began, added := q.cfg.Startup.Deployment().Began[req.Store]
-	if !added {
-		return rows
-	}
-	// The store was added by a deploy, so its earliest windows missed some records. Hide those windows. See deploy.Entry.
-	operators := q.cfg.Plan.SubTopologies[req.Task.SubTopology].Operators
-	windows := operators[slices.IndexFunc(operators, func(o plan.Operator) bool { return o.Store == req.Store })].Windows
+	isPartial := q.partialWindows(req.Store)
 	return func(yield func(Row, error) bool) {
 		for r, err := range rows {
-			start, _, _ := statekey.SplitWindowKey(r.Key)
-			if q.stores[req.Store].spec.Kind == state.Session {
-				start, _, _, _ = statekey.SplitSessionKey(r.Key)
-			}
-			if (err != nil || start > windows.PartialUntil(began)) && !yield(r, err) {
+			if (err != nil || !isPartial(r.Key)) && !yield(r, err) {
 				return
 			}
 		}
+	}
+}
+
+// partialWindows returns a function that reports whether to hide a row. If a deploy has added a window store, its earliest
+// windows missed some records. See deploy.Entry.
+func (q *Service) partialWindows(store string) func(key []byte) bool {
+	began, added := q.cfg.Startup.Deployment().Began[store]
+	if !added {
+		return func([]byte) bool { return false }
+	}
+	info := q.stores[store]
+	return func(key []byte) bool {
+		start, _, _ := statekey.SplitWindowKey(key)
+		if info.spec.Kind == state.Session {
+			start, _, _, _ = statekey.SplitSessionKey(key)
+		}
+		return start <= info.windows.PartialUntil(began)
 	}
 }
 
@@ -68,11 +73,12 @@ func (q *Service) windows(ctx context.Context, s *slicing.Store, req Request, pa
 		}
 		read := req
 		all := slicing.Query{Store: s}
+		partitionOf := map[string]int32{}
 		read.Reverse = false
 		read.Limit = PageRows
 		read.From, read.To = s.Range(from, to)
 		for _, read.Task.Partition = range partitions {
-			if err := q.readSlices(ctx, read, &all); err != nil {
+			if err := q.readSlices(ctx, read, &all, partitionOf); err != nil {
 				yield(Row{}, err)
 				return
 			}
@@ -81,14 +87,15 @@ func (q *Service) windows(ctx context.Context, s *slicing.Store, req Request, pa
 			if err != nil {
 				err = fmt.Errorf("stream: merge the slices of a window of store %q: %w", req.Store, err)
 			}
-			if !yield(Row{Key: r.Key, Value: r.Value}, err) {
+			if !yield(Row{Key: r.Key, Value: r.Value, Partition: partitionOf[string(KeyPart(state.Window, r.Key))]}, err) {
 				return
 			}
 		}
 	}
 }
 
-func (q *Service) readSlices(ctx context.Context, req Request, into *slicing.Query) error {
+// readSlices adds one partition's slices to a query, and their keys to partitionOf.
+func (q *Service) readSlices(ctx context.Context, req Request, into *slicing.Query, partitionOf map[string]int32) error {
 	var rows []slicing.Row
 	for {
 		p, err := q.Page(ctx, req)
@@ -97,6 +104,8 @@ func (q *Service) readSlices(ctx context.Context, req Request, into *slicing.Que
 		}
 		for _, r := range p.Rows {
 			rows = append(rows, slicing.Row{Key: r.Key, Value: r.Value})
+			_, _, key, _ := slicing.SplitKey(r.Key) // Add rejects an invalid key
+			partitionOf[string(key)] = req.Task.Partition
 		}
 		req.From = p.Next
 		if !p.More {

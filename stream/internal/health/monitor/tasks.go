@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
@@ -22,9 +22,9 @@ const sizesInterval = 5 * time.Second
 
 // RunningTask is a task that runs in this process.
 type RunningTask struct {
-	// Sub is the task's sub-topology. Engines holds the committed state of each store in Sub.Stores.
-	Sub     *plan.SubTopology
-	Engines []state.Reader
+	// Sub is the task's sub-topology. Stores holds the committed state of each store in Sub.Stores.
+	Sub    *plan.SubTopology
+	Stores []changelog.Committed
 	freshness
 	since time.Time // when it began to run
 
@@ -88,7 +88,7 @@ func (m *Monitor) Started(t *worker.Task) {
 	r := &RunningTask{Sub: t.Sub, freshness: freshness{seen: m.Seen}, since: time.Now(), caches: make(map[string]plan.CacheFigures)}
 	r.noteStanding(t.Standing())
 	for _, s := range t.Stores {
-		r.Engines = append(r.Engines, s.Engine())
+		r.Stores = append(r.Stores, s)
 	}
 	for i, p := range t.Sources {
 		if t.Operators.Reads(i) {

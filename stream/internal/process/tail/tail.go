@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
 )
 
 // TakeFunc receives a partition's next records, or an error that describes unreadable records. The records are valid
@@ -36,6 +37,7 @@ type Tail struct {
 	// offsets holds the next offset to read in each partition. ends holds the partitions' end offsets when the Tail was
 	// opened.
 	offsets, ends []int64
+	fresh         []progress.Freshness // by partition, see AsOf
 	// fetched is the number of partitions that are being fetched. The others wait, see Options.InKeyOrder.
 	fetched int
 	// catchUpTo holds the offsets that older partitions must reach before newer partitions are read. It is nil unless the
@@ -53,6 +55,8 @@ func refreshInterval(partitions int) time.Duration {
 type Options struct {
 	// At is where to start: a timestamp in milliseconds, [client.EarliestOffset] or [client.LatestOffset].
 	At int64
+	// From, if not nil, replaces At with an offset for each partition. The Tail then reads no further partitions.
+	From []int64
 	// UntilEnd omits the records that are written after the Tail was opened.
 	UntilEnd bool
 	// Only, if not nil, restricts reading to these partitions.
@@ -85,12 +89,15 @@ func Open(ctx context.Context, c *client.Client, topic string, o Options) (*Tail
 		return nil, err
 	}
 	partitions := found.All()
+	if o.From != nil {
+		partitions = partitions[:min(len(partitions), len(o.From))]
+	}
 	ends, err := c.ListOffsets(ctx, partitions, client.LatestOffset, true)
 	if err != nil {
 		return nil, err
 	}
 	starts := ends
-	if o.At != client.LatestOffset {
+	if o.At != client.LatestOffset && o.From == nil {
 		if starts, err = c.ListOffsets(ctx, partitions, o.At, false); err != nil {
 			return nil, err
 		}
@@ -104,13 +111,15 @@ func Open(ctx context.Context, c *client.Client, topic string, o Options) (*Tail
 	c.Outlast() // the addresses have proved valid, so wait out any later outage
 	t := &Tail{client: c, topic: topic, id: found.ID, inbox: client.NewInbox(), opened: time.Now(), options: o}
 	t.refresh = time.NewTicker(refreshInterval(len(partitions)))
-	if o.Only != nil {
+	if o.Only != nil || o.From != nil {
 		t.refresh.Stop()
 	}
 	t.fetcher = c.NewFetcher(client.FetcherConfig{ReadCommitted: true})
 	for _, p := range partitions {
 		start := starts[p]
-		if start < 0 {
+		if o.From != nil {
+			start = o.From[p.Partition]
+		} else if start < 0 {
 			start = ends[p] // all records are older
 		}
 		t.add(start, written[p])
@@ -126,6 +135,7 @@ func Open(ctx context.Context, c *client.Client, topic string, o Options) (*Tail
 func (t *Tail) add(start, end int64) {
 	t.offsets = append(t.offsets, start)
 	t.ends = append(t.ends, end)
+	t.fresh = append(t.fresh, progress.Freshness{})
 	t.partitions.Add(1)
 }
 
@@ -182,6 +192,25 @@ func (t *Tail) Silent(d time.Duration) (partition int32, since time.Time) {
 		}
 	}
 	return -1, time.Time{}
+}
+
+// Offsets returns the next offset to read in each partition. The result is valid until the next call of [Tail.Next].
+func (t *Tail) Offsets() []int64 { return t.offsets }
+
+// AsOf returns a time such that the Tail has read everything that was written between its opening and that time. The
+// result only advances if AsOf is called regularly.
+func (t *Tail) AsOf() time.Time {
+	oldest := time.Now()
+	for p, offset := range t.offsets {
+		end, at, _ := t.fetcher.Seen(client.Partition{Topic: t.topic, Partition: int32(p)})
+		if reached := t.fresh[p].Observe(progress.Partition{Committed: offset, End: end}, at); reached.Before(oldest) {
+			oldest = reached
+		}
+	}
+	if oldest.Before(t.opened) {
+		return t.opened
+	}
+	return oldest
 }
 
 // Close stops fetching.

@@ -1,4 +1,4 @@
-package eventsource
+package sse
 
 import (
 	"context"
@@ -9,22 +9,18 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 )
 
-// awaitAtShutdown is how long an AwaitHandler keeps waiting after its server has begun to shut down. Most sagas finish in
-// that time. The others may be waiting for a new version, which can't take over until this process has left.
-const awaitAtShutdown = 3 * time.Second
-
-// shutdowns lets handlers notice [http.Server.Shutdown], which waits for requests but doesn't cancel them. The zero value
+// Shutdowns lets handlers notice [http.Server.Shutdown], which waits for requests but doesn't cancel them. The zero value
 // is ready, and safe for concurrent use.
-type shutdowns struct {
+type Shutdowns struct {
 	mu sync.Mutex
 	// begun maps each server to a context that is canceled when shutdown begins. Shutdown hooks can't be unregistered, so
 	// a hook per request would leak.
 	begun map[*http.Server]context.Context
 }
 
-// limit derives a context from a request's context. It is canceled once the server has been shutting down for the
+// Limit derives a context from a request's context. It is canceled once the server has been shutting down for the
 // grace period.
-func (s *shutdowns) limit(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
+func (s *Shutdowns) Limit(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	server, ok := ctx.Value(http.ServerContextKey).(*http.Server)
 	if !ok {
@@ -40,7 +36,7 @@ func (s *shutdowns) limit(ctx context.Context, grace time.Duration) (context.Con
 	}
 }
 
-func (s *shutdowns) watch(server *http.Server) context.Context {
+func (s *Shutdowns) watch(server *http.Server) context.Context {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.begun == nil {
