@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	_ "embed"
-	"encoding/json"
 	"fmt"
+	"html"
+	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/stream/program"
@@ -13,7 +15,7 @@ import (
 )
 
 //go:embed page.html
-var page []byte
+var page string
 
 // Board is an airport's departure board.
 type Board struct {
@@ -47,21 +49,21 @@ func liveTopology(speed time.Duration) (*topology.Topology, tables) {
 	return t, tables{totals, hourly, boards}
 }
 
-// serve serves the page, which asks for /state several times a second.
+// serve serves the page, and the changes of each table. The page keeps a copy of the tables, including the open windows.
 func (t tables) serve(_ context.Context, r *program.Running) error {
 	r.Mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = w.Write(page) // fails only if the browser has disconnected
+		text := strings.Replace(page, "CONSOLE_URL", html.EscapeString(consolePage(r)), 1)
+		_, _ = io.WriteString(w, text) // fails only if the browser has disconnected
 	})
-	r.Mux.HandleFunc("GET /state", func(w http.ResponseWriter, request *http.Request) {
-		s, err := t.query(request.Context(), r)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(s)
+	r.Mux.HandleFunc("GET /boards", func(w http.ResponseWriter, request *http.Request) {
+		r.App.ServeChanges(w, request, r.App.Table(t.boards).WatchAll(request.Context()))
 	})
+	for path, table := range map[string]*topology.WindowedTable[string, int64]{"/totals": t.totals, "/hourly": t.hourly} {
+		r.Mux.HandleFunc("GET "+path, func(w http.ResponseWriter, request *http.Request) {
+			r.App.ServeChanges(w, request, r.App.WindowedTable(table).WatchAll(request.Context(), time.Time{}))
+		})
+	}
 
 	text := "\nReplaying New York's flights of January 2013. Ctrl-C stops.\n"
 	if r.URL != "" {
@@ -80,43 +82,4 @@ func consolePage(r *program.Running) string {
 		return ""
 	}
 	return r.ConsoleURL + "/apps/" + r.Config.AppID
-}
-
-// state is the response to GET /state.
-type state struct {
-	Console string           `json:"console"`
-	Time    time.Time        `json:"time,omitzero"` // of the latest departure
-	Boards  map[string]Board `json:"boards"`
-	Today   map[string]int64 `json:"today"`  // flights by destination
-	Hourly  map[int64]int64  `json:"hourly"` // flights by the start of the hour, in Unix milliseconds
-}
-
-// query reads the app's tables directly, including the windows that are still open.
-func (t tables) query(ctx context.Context, r *program.Running) (state, error) {
-	s := state{Console: consolePage(r), Boards: map[string]Board{}, Today: map[string]int64{}, Hourly: map[int64]int64{}}
-	for row, err := range r.App.Table(t.boards).All(ctx) {
-		if err != nil {
-			return s, err
-		}
-		s.Boards[row.Key] = row.Value
-		if latest := row.Value.Latest[0].Flight.Departure; latest.After(s.Time) {
-			s.Time = latest
-		}
-	}
-	if len(s.Boards) == 0 {
-		return s, nil
-	}
-	for row, err := range r.App.WindowedTable(t.totals).FetchAll(ctx, s.Time.Truncate(day), s.Time) {
-		if err != nil {
-			return s, err
-		}
-		s.Today[row.Key.Key] = row.Value
-	}
-	for row, err := range r.App.WindowedTable(t.hourly).FetchAll(ctx, s.Time.Add(-2*day), s.Time) {
-		if err != nil {
-			return s, err
-		}
-		s.Hourly[row.Key.Window.Start] += row.Value
-	}
-	return s, nil
 }

@@ -16,10 +16,17 @@ import (
 	"github.com/leatlog/leat/internal/testenv/browser"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/topology"
 )
 
+// live is the running program and its tables.
+type live struct {
+	*program.Running
+	tables
+}
+
 // startLive runs the live program until stop is called or the test ends.
-func startLive(t *testing.T, dir string, speed time.Duration) (r *program.Running, stop func()) {
+func startLive(t *testing.T, dir string, speed time.Duration) (_ *live, stop func()) {
 	top, tables := liveTopology(speed)
 	ready := make(chan *program.Running, 1)
 	p := program.New("flights", top, program.Serve(tables.serve), program.Go(func(ctx context.Context, r *program.Running) error {
@@ -43,12 +50,13 @@ func startLive(t *testing.T, dir string, speed time.Duration) (r *program.Runnin
 		<-ended
 	})
 	t.Cleanup(stop)
+	var r *program.Running
 	select {
 	case r = <-ready:
 	case <-ended:
 		t.FailNow()
 	}
-	return r, stop
+	return &live{r, tables}, stop
 }
 
 // Across a restart, the live replay joins each flight of the week exactly once, and with the same weather as DuckDB.
@@ -82,14 +90,14 @@ func TestLiveReplayContinues(t *testing.T) {
 
 type params = map[string]any
 
-func openPage(t *testing.T, speed time.Duration) *browser.Tab {
+func openPage(t *testing.T, speed time.Duration) (*browser.Tab, *live) {
 	browser.Need(t)
 	r, _ := startLive(t, t.TempDir(), speed)
-	await.True(t, "the page is served", func() bool { return isServed(r.URL + "/state") })
+	await.True(t, "the page is served", func() bool { return isServed(r.URL + "/boards") })
 	b := browser.Open(t)
 	b.Call("Page.navigate", params{"url": r.URL}, nil)
 	b.Await(`document.querySelectorAll("#boards td").length === 60 && document.querySelectorAll("#top li").length === 6`)
-	return b
+	return b, r
 }
 
 func isServed(url string) bool {
@@ -102,12 +110,12 @@ func isServed(url string) bool {
 }
 
 func openConsole(b *browser.Tab) {
-	b.Call("Page.navigate", params{"url": b.Eval(`document.querySelector("#console:not([hidden])").href`)}, nil)
+	b.Call("Page.navigate", params{"url": b.Eval(`document.querySelector("#console").href`)}, nil)
 	b.Await(`document.querySelector(".topology").textContent.includes("by-aircraft")`)
 }
 
 func TestPageInABrowser(t *testing.T) {
-	b := openPage(t, defaultSpeed)
+	b, r := openPage(t, defaultSpeed)
 	const clock = `document.querySelector("#clock").textContent`
 	b.Await(clock+`.includes("Jan 2013") && `+clock+` !== %q`, b.Eval(clock))
 	b.Await(`document.querySelector("#hours :last-child").offsetHeight > 0`)
@@ -115,6 +123,25 @@ func TestPageInABrowser(t *testing.T) {
 		b.Resize(width, 800)
 		b.Await(`innerWidth === %d && document.documentElement.scrollWidth <= innerWidth`, width)
 	}
+
+	// Once the app stands still, the page's copies equal the tables.
+	r.App.Pause()
+	await.True(t, "the page has the tables' rows", func() bool {
+		var flights, hourly, totals int64
+		for row, err := range r.App.Table(r.boards).All(t.Context()) {
+			must(t, err)
+			flights += row.Value.Flights
+		}
+		for sum, table := range map[*int64]*topology.WindowedTable[string, int64]{&hourly: r.hourly, &totals: r.totals} {
+			for row, err := range r.App.WindowedTable(table).FetchAll(t.Context(), time.Time{}, time.Now()) {
+				must(t, err)
+				*sum += row.Value
+			}
+		}
+		const sums = `[tables.boards, tables.hourly, tables.totals].map(table =>
+			[...table.rows.values()].reduce((sum, row) => sum + (row.value.flights ?? row.value), 0)).join(" ")`
+		return b.Eval(sums) == fmt.Sprint(flights, hourly, totals)
+	})
 	openConsole(b)
 }
 
@@ -124,7 +151,7 @@ func TestScreenshots(t *testing.T) {
 	if dir == "" {
 		t.Skip("animate.py runs this test")
 	}
-	b := openPage(t, defaultSpeed)
+	b, _ := openPage(t, defaultSpeed)
 	shoot := func(name string, frames int, interval time.Duration) {
 		tick := time.Tick(interval)
 		for i := range frames {
