@@ -168,6 +168,8 @@ type Target struct {
 	Order *sink.Order
 	// Destination says where the target stores the records, or is "" if the target has no Destination method.
 	Destination string
+	// Interval is how long a partition that has caught up collects records for its next batch.
+	Interval time.Duration
 	// Serdes is a topology.Topic with the serdes of the records.
 	Serdes any
 	// Policy applies to the records that the target rejects.

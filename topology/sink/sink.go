@@ -1,5 +1,5 @@
 // Package sink defines the interface between a topology and the external systems that store its results, such as
-// databases. Pass a [Target] to topology.Stream.ToSink. The subpackages postgres, jsonl and sinktest provide
+// databases. Pass a [Target] to topology.Stream.ToSink. The subpackages postgres, archive and sinktest provide
 // ready-made targets.
 package sink
 
@@ -35,6 +35,8 @@ var (
 //   - Close() error: the app calls it on shutdown.
 //   - Destination() string: lets a deploy notice when the sink is pointed somewhere else. Return a stable name
 //     without credentials, such as `table "totals"`.
+//   - Interval() time.Duration: once a partition has caught up, the app waits this long between its batches. Use it if
+//     each Write has a price. A backlog is delivered without waiting.
 type Target[K, V any] interface {
 	// Position returns Batch.To of the last batch that was stored for the partition, or 0 if there is none. The app
 	// calls it before the first batch, after each failure, and about once a second. While there is nothing to

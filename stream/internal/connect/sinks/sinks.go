@@ -54,11 +54,13 @@ type Sinks struct {
 	all     []*sinkTopic
 	servers map[string]*server
 	writers atomic.Pointer[map[client.Partition]*writer] // replaced, never changed
+	// draining is closed when the sinks begin to stop.
+	draining chan struct{}
 }
 
 // Open prepares the sinks of the plan. Call Close even after an error.
 func Open(cfg Config) (s *Sinks, err error) {
-	s = &Sinks{cfg: &cfg, servers: map[string]*server{}}
+	s = &Sinks{cfg: &cfg, servers: map[string]*server{}, draining: make(chan struct{})}
 	s.writers.Store(new(map[client.Partition]*writer))
 	for _, sub := range cfg.Plan.SubTopologies {
 		for _, sink := range sub.Sinks {
@@ -123,6 +125,7 @@ func (s *Sinks) Start() (stop func()) {
 	stopLoops := background.Go(context.Background(), assign, measure)
 	return func() {
 		stopLoops()
+		close(s.draining)
 		s.runOnly(s.owned())
 		s.drain()
 		s.runOnly(nil)

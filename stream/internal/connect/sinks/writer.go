@@ -42,6 +42,8 @@ type writer struct {
 	partition client.Partition
 	log       zerolog.Logger
 	stop      func()
+	// draining is closed when the process stops, and no longer waits for larger batches.
+	draining <-chan struct{}
 
 	position, end atomic.Int64
 	// oldestConflict is at most the offset of the oldest deferred record. It is noOffset if no record waits.
@@ -78,7 +80,7 @@ type writer struct {
 
 func (s *Sinks) startWriter(t *sinkTopic, p client.Partition) *writer {
 	w := &writer{
-		sinkTopic: t, cfg: s.cfg, partition: p, size: batchSize{limit: maxBatch},
+		sinkTopic: t, cfg: s.cfg, partition: p, size: batchSize{limit: maxBatch}, draining: s.draining,
 		log: s.cfg.Monitor.Log.With().Str("sink", t.Operator).Int32("partition", p.Partition).Logger(),
 	}
 	w.position.Store(-1)
@@ -178,9 +180,24 @@ func (w *writer) follow(ctx context.Context) error {
 			if err = w.writeFetched(ctx, inbox.Take(nil)); err == nil && w.delivered() != w.committed {
 				err = w.commit(ctx)
 			}
+			if err == nil {
+				w.awaitLargerBatch(ctx)
+			}
 		}
 	}
 	return w.handleLoss(ctx, err)
+}
+
+// awaitLargerBatch lets records accumulate for the target's interval, unless there is a backlog.
+func (w *writer) awaitLargerBatch(ctx context.Context) {
+	if w.Target.Interval <= 0 || w.position.Load() < w.end.Load() {
+		return
+	}
+	select {
+	case <-time.After(w.Target.Interval):
+	case <-w.draining:
+	case <-ctx.Done():
+	}
 }
 
 // open reads the position and returns the id of the topic.
