@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/backup"
-	"github.com/leatlog/leat/broker/internal/bucket"
 	"github.com/leatlog/leat/broker/internal/scheduling"
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/security/printable"
 )
 

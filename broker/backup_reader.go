@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/backup"
-	"github.com/leatlog/leat/broker/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
 )

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/backup"
-	"github.com/leatlog/leat/broker/internal/bucket"
 	"github.com/leatlog/leat/broker/internal/scheduling"
+	"github.com/leatlog/leat/internal/bucket"
 )
 
 // backupStore is the bucket, together with the backup's settings. It outlives the cluster (lost_cluster.go).

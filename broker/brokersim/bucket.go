@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket"
 )
 
 // The folders of a backup. See package backup.

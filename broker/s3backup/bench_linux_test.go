@@ -22,7 +22,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
-	"github.com/leatlog/leat/broker/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket"
 )
 
 // settingsVariable makes the test binary run a broker with these settings, so that its memory can be measured.

@@ -25,7 +25,7 @@ const repositoryRoot = "../.."
 var onlyIn = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kgo":        {"internal/kafka/client", "broker/internal/chaos", "benchmarks/competitors/corpus", "topology/source/kafkasource"},
 	"github.com/twmb/franz-go/pkg/kadm":       {"internal/kafka/client", "internal/tool/cli", "internal/tool/inspect", "broker/internal/chaos", "topology/source/kafkasource"},
-	"github.com/aws/aws-sdk-go-v2":            {"broker/s3backup", "stream/awslogin"},
+	"github.com/aws/aws-sdk-go-v2":            {"internal/bucket/s3bucket", "stream/awslogin"},
 	"github.com/dgraph-io/badger/v4":          {"state/badger"},
 	"github.com/twmb/avro":                    {"topology/serde/schema"},
 	"github.com/hashicorp/memberlist":         {"broker/internal/net/gossip"},

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/bucket"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/scheduling"
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/kafka/health"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"

@@ -9,7 +9,7 @@ import (
 	"io/fs"
 	"slices"
 
-	"github.com/leatlog/leat/broker/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/security/printable"
 )

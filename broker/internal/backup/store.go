@@ -8,8 +8,8 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/leatlog/leat/broker/internal/bucket"
 	"github.com/leatlog/leat/broker/internal/scheduling"
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/pause"
 )
 

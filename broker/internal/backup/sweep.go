@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/broker/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket"
 )
 
 // A sweep deletes what no kept manifest needs, including the objects of failed rounds.

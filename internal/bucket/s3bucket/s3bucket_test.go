@@ -1,16 +1,22 @@
-package s3backup
+package s3bucket
 
 import (
 	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"github.com/leatlog/leat/broker/internal/bucket"
-	"github.com/leatlog/leat/broker/internal/bucket/buckettest"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket/buckettest"
 )
 
 // newBucket creates a bucket on the server that `.ci/compatibility backup` has started, and returns its URL.
@@ -36,6 +42,37 @@ func newBucket(t *testing.T) (*s3Bucket, string) {
 func TestServerConforms(t *testing.T) {
 	b, _ := newBucket(t)
 	buckettest.Run(t, b)
+}
+
+func TestServerSwapsAndMoves(t *testing.T) {
+	b, _ := newBucket(t)
+	ctx := t.Context()
+	const name = "a b+c/d=e"
+	if err := b.Create(ctx, name, io.NewSectionReader(strings.NewReader("old"), 0, 3)); err != nil {
+		t.Fatal(err)
+	}
+	var winners atomic.Int64
+	var writers sync.WaitGroup
+	for n := range 8 {
+		writers.Go(func() {
+			if b.Swap(ctx, name, "old", fmt.Sprint("new", n)) == nil {
+				winners.Add(1)
+			}
+		})
+	}
+	writers.Wait()
+	if err := b.Swap(ctx, name, "old", "late"); winners.Load() != 1 || !errors.Is(err, fs.ErrExist) {
+		t.Errorf("%d writers have replaced the same content, and a late one got %v", winners.Load(), err)
+	}
+	if err := b.Move(ctx, name, "moved"); err != nil {
+		t.Fatal(err)
+	}
+	if err := b.Move(ctx, name, "moved"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("moving again: %v", err)
+	}
+	if content, err := b.ReadAll(ctx, "moved"); !strings.HasPrefix(string(content), "new") || err != nil {
+		t.Errorf("read %q, %v", content, err)
+	}
 }
 
 func TestServerReportsVersioning(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/leatlog/leat/broker/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket"
 )
 
 // Run tests an empty bucket.

@@ -1,5 +1,6 @@
-// Package bucket defines the object storage that holds a backup, and implements it for a directory. Other kinds of
-// storage live in their own packages and call [Register], so that a program links only the ones that it imports.
+// Package bucket defines the object storage that holds a backup or an archive, and implements it for a directory.
+// Other kinds of storage live in their own packages and call [Register], so that a program links only the ones that it
+// imports.
 package bucket
 
 import (
@@ -13,7 +14,7 @@ import (
 	"strings"
 )
 
-// Bucket stores immutable objects. Names use slashes, and are relative to the backup's prefix.
+// Bucket stores immutable objects. Names use slashes, and are relative to the location's prefix.
 //
 // A Bucket is safe for concurrent use. Its methods return when ctx is done. Errors never contain credentials.
 type Bucket interface {
@@ -34,6 +35,17 @@ type Bucket interface {
 	KeepsDeleted(ctx context.Context) (bool, error)
 }
 
+// Mutable is a [Bucket] whose objects can also be replaced and moved.
+type Mutable interface {
+	Bucket
+	// Swap replaces the content of a small object, all at once. If the content isn't old, it changes nothing and returns
+	// fs.ErrExist. A request that had to be repeated can also return fs.ErrExist after its first attempt has succeeded.
+	Swap(ctx context.Context, name, old, next string) error
+	// Move copies an object of at most 5 GiB to a new name, where it appears all at once, and then deletes the original.
+	// It returns fs.ErrNotExist if the original is missing.
+	Move(ctx context.Context, from, to string) error
+}
+
 // Object describes a stored object.
 type Object struct {
 	Name string
@@ -47,6 +59,9 @@ var openers = map[string]Opener{}
 
 // Register makes [Open] support a URL scheme. Call it from an init function.
 func Register(scheme string, open Opener) { openers[scheme] = open }
+
+// ErrNoS3 means that no imported package has registered the scheme s3.
+var ErrNoS3 = errors.New("this program was built without S3")
 
 // Open returns the bucket at a location, which is either a URL or the path of a directory.
 func Open(ctx context.Context, location string) (Bucket, error) {
@@ -65,7 +80,7 @@ func Open(ctx context.Context, location string) (Bucket, error) {
 	case open != nil:
 		return open(ctx, parsed)
 	case parsed.Scheme == "s3":
-		return nil, errors.New(`this program was built without S3: add import _ "github.com/leatlog/leat/broker/s3backup"`)
+		return nil, fmt.Errorf(`%w: add import _ "github.com/leatlog/leat/broker/s3backup"`, ErrNoS3)
 	}
 	return nil, fmt.Errorf("the scheme %.20q is not supported: use s3://BUCKET/PREFIX or a directory", parsed.Scheme)
 }

@@ -4,8 +4,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/leatlog/leat/broker/internal/bucket"
-	"github.com/leatlog/leat/broker/internal/bucket/buckettest"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket/buckettest"
 )
 
 func TestDirectoryConforms(t *testing.T) {
