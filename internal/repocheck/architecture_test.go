@@ -26,6 +26,7 @@ var onlyIn = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kgo":        {"internal/kafka/client", "broker/internal/chaos", "benchmarks/competitors/corpus", "topology/source/kafkasource"},
 	"github.com/twmb/franz-go/pkg/kadm":       {"internal/kafka/client", "internal/tool/cli", "internal/tool/inspect", "broker/internal/chaos", "topology/source/kafkasource"},
 	"github.com/aws/aws-sdk-go-v2":            {"internal/bucket/s3bucket", "stream/awslogin"},
+	"github.com/parquet-go/parquet-go":        {"topology/sink/archive/parquet"},
 	"github.com/dgraph-io/badger/v4":          {"state/badger"},
 	"github.com/twmb/avro":                    {"topology/serde/schema"},
 	"github.com/hashicorp/memberlist":         {"broker/internal/net/gossip"},
@@ -49,7 +50,8 @@ var public = []string{
 	"topology/source/file", "topology/source/httpsource", "topology/source/kafkasource", "topology/source/natssource", "topology/source/pgsource",
 	"topology/source", "topology/source/sourcetest",
 	"topology/rollup", "stream/metrics",
-	"topology/sink", "topology/sink/jsonl", "topology/sink/postgres", "topology/sink/sinktest",
+	"topology/sink", "topology/sink/postgres", "topology/sink/sinktest",
+	"topology/sink/archive", "topology/sink/archive/parquet", "topology/sink/archive/s3archive",
 }
 
 // reachable are the packages that only Leat uses, but that can't be internal, because code in another folder imports them.

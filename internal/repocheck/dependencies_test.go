@@ -62,6 +62,11 @@ func TestWhatAMinimalAppLinks(t *testing.T) {
 		more      []string // modules
 	}{
 		{[]string{"./stream", "./topology/serde"}, nil},
+		{[]string{"./topology/sink/archive"}, nil}, // neither Parquet nor S3
+		{[]string{"./topology/sink/archive/parquet"}, []string{
+			"github.com/parquet-go/parquet-go", "github.com/parquet-go/bitpack", "github.com/parquet-go/jsonlite",
+			"github.com/andybalholm/brotli", "github.com/google/uuid", "github.com/twpayne/go-geom",
+		}},
 		{[]string{"-tags=leat_production", "./examples/wordcount"}, []string{"golang.org/x/term", "github.com/jszwec/csvutil", "github.com/bmatcuk/doublestar/v4"}},
 	} {
 		list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-deps", "-f", "{{.ImportPath}} {{with .Module}}{{.Path}}{{end}}"}, app.arguments...)...)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
@@ -18,7 +19,7 @@ import (
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/serde"
-	"github.com/leatlog/leat/topology/sink/jsonl"
+	"github.com/leatlog/leat/topology/sink/archive"
 )
 
 func (f *File) samples() topology.Topic[string, rollup.Batch] {
@@ -58,7 +59,7 @@ func (f *File) topology(app string, rules []rollup.Rule) *topology.Topology {
 		results.To(f.results())
 	}
 	if f.files != "" {
-		results.ToSink("files", jsonl.Dir[string, rollup.Sample](filepath.Join(f.files, app)))
+		results.ToSink("files", archive.To[string, rollup.Sample](filepath.Join(f.files, app), archive.MaxAge(time.Minute)))
 	}
 	return t
 }

@@ -1,0 +1,31 @@
+// Package fileformat is the contract between package archive and the formats that live in their own packages, so that a
+// program links only the formats that it uses.
+package fileformat
+
+import (
+	"io"
+	"reflect"
+	"time"
+)
+
+// Format encodes rows of one Go type. Its methods are safe for concurrent use.
+type Format interface {
+	// Extension ends the name of a finished file, without the dot.
+	Extension() string
+	// Columns describes the rows. Parts only go into the same file if they were encoded with equal columns.
+	Columns() string
+	// Encode turns pointers to rows into a part of a file. An error means that the format can't hold one of the rows.
+	Encode(rows []any) (part []byte, err error)
+	// Merge writes a file with the rows of one or more parts, in order. An earlier version of the program may have encoded
+	// the parts, with other columns.
+	Merge(file io.Writer, parts []*io.SectionReader) error
+}
+
+// Settings holds the values of an archive's options.
+type Settings struct {
+	MaxBytes int64
+	MaxAge   time.Duration
+	ByDate   bool
+	// NewFormat returns an error if the format can't hold rows of this struct type.
+	NewFormat func(row reflect.Type) (Format, error)
+}

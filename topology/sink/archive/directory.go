@@ -1,0 +1,136 @@
+package archive
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/durable"
+	"github.com/leatlog/leat/topology/sink"
+)
+
+// directory is a [store] in a file system. Each checkpoint is the name of an empty file among its partition's objects.
+// Renaming that file swaps the checkpoint, because if two processes rename the same file, only one succeeds.
+//
+// Unlike a backup's directory, it needs no hard links, and lets the umask decide who may read the files.
+type directory struct{ bucket.Directory }
+
+func (d directory) path(name ...string) string {
+	return filepath.Join(string(d.Directory), filepath.Join(name...))
+}
+
+func (d directory) Create(_ context.Context, name string, content *io.SectionReader) error {
+	file, err := os.Create(d.path(name))
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, content)
+	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
+		return errors.Join(err, os.Remove(file.Name()))
+	}
+	return durable.SyncDir(filepath.Dir(file.Name()))
+}
+
+func (d directory) Move(_ context.Context, from, to string) error {
+	source, target := d.path(from), d.path(to)
+	if _, err := os.Stat(source); err != nil {
+		return err
+	}
+	err := errors.Join(os.MkdirAll(filepath.Dir(target), 0o777), durable.SyncDir(d.path()))
+	if err == nil {
+		err = os.Rename(source, target)
+	}
+	if err == nil {
+		return errors.Join(durable.SyncDir(filepath.Dir(target)), durable.SyncDir(filepath.Dir(source)))
+	}
+	if _, err := os.Stat(source); err != nil {
+		return err
+	}
+	// The cause isn't wrapped. If another program has just removed the target's folder, the cause is fs.ErrNotExist, and
+	// the caller would conclude that the file was already moved.
+	return fmt.Errorf("publish %s: %v", target, err)
+}
+
+func (d directory) load(ctx context.Context, partition string) (checkpoint, error) {
+	private := d.path(privateFolder, partition)
+	names, err := namesIn(private)
+	if errors.Is(err, fs.ErrNotExist) {
+		if err = d.createPartition(private); err == nil {
+			names, err = namesIn(private)
+		}
+	}
+	if err != nil {
+		return checkpoint{}, err
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, checkpointPrefix) })
+	if len(names) != 1 { // a listing is not atomic, so this can also happen during a commit of another process
+		return checkpoint{}, fmt.Errorf("directory %s has %d files %s*: if that persists, restore the one that it must have",
+			private, len(names), checkpointPrefix)
+	}
+	if err := durable.SyncDir(private); err != nil { // the process that renamed the checkpoint may have died before syncing
+		return checkpoint{}, err
+	}
+	if old, ok := parseV02(names[0]); ok {
+		return old.convert(ctx, d, partition)
+	}
+	return parseCheckpoint(names[0])
+}
+
+// createPartition atomically creates a partition's directory with its first checkpoint. This is safe against races,
+// because a rename can't replace a non-empty directory.
+func (d directory) createPartition(private string) error {
+	fresh := d.path(privateFolder, rand.Text())
+	if err := os.MkdirAll(fresh, 0o777); err != nil {
+		return err
+	}
+	defer os.RemoveAll(fresh)
+	if err := errors.Join(os.WriteFile(filepath.Join(fresh, emptyAt(0).String()), nil, 0o666), durable.SyncDir(fresh)); err != nil {
+		return err
+	}
+	if err := os.Rename(fresh, private); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return errors.Join(durable.SyncDir(d.path(privateFolder)), durable.SyncDir(d.path()), durable.SyncDir(d.path("..")))
+}
+
+func (d directory) swap(_ context.Context, partition, old, next string) error {
+	err := os.Rename(d.path(privateFolder, partition, old), d.path(privateFolder, partition, next))
+	if errors.Is(err, fs.ErrNotExist) {
+		return sink.ErrFenced
+	}
+	if err != nil {
+		return err
+	}
+	return durable.SyncDir(d.path(privateFolder, partition))
+}
+
+func (d directory) partitions(context.Context) ([]string, error) {
+	names, err := namesIn(d.path(privateFolder))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return names, err
+}
+
+// interval limits how often a small chunk is rewritten.
+func (directory) interval() time.Duration { return 100 * time.Millisecond }
+
+func (d directory) scratchDir() string { return d.path(privateFolder) }
+
+func namesIn(dir string) ([]string, error) {
+	file, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	return file.Readdirnames(0)
+}

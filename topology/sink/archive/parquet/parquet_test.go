@@ -1,0 +1,159 @@
+package parquet_test
+
+import (
+	"errors"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	library "github.com/parquet-go/parquet-go"
+
+	"github.com/leatlog/leat/topology/sink"
+	"github.com/leatlog/leat/topology/sink/archive"
+	"github.com/leatlog/leat/topology/sink/archive/parquet"
+)
+
+var partition = sink.Partition{Topic: "t", TopicID: "id"}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// write writes a batch with one record for each value. A nil value is null.
+func write[V any](t *testing.T, to sink.Target[string, V], from int64, values ...*V) error {
+	b := sink.Batch[string, V]{Partition: partition, From: from, To: from + int64(len(values))}
+	for i, v := range values {
+		r := sink.Record[string, V]{Offset: from + int64(i), Null: v == nil}
+		if v != nil {
+			r.Value = *v
+		}
+		b.Records = append(b.Records, r)
+	}
+	return to.Write(t.Context(), b)
+}
+
+// read returns the values in a file.
+func read[V any](t *testing.T, name string) (values []*V) {
+	t.Helper()
+	rows, err := library.ReadFile[struct {
+		Value *V `parquet:"value"`
+	}](name)
+	must(t, err)
+	for _, r := range rows {
+		values = append(values, r.Value)
+	}
+	return values
+}
+
+func expectFiles(t *testing.T, pattern string, count int) []string {
+	t.Helper()
+	names, _ := filepath.Glob(pattern)
+	if len(names) != count {
+		t.Fatalf("the files are %q, want %d", names, count)
+	}
+	return names
+}
+
+// TestDuckDBFindsEachRecordOnce checks more types, with an independent reader.
+func TestNestedValuesTimesAndNulls(t *testing.T) {
+	type item struct {
+		Name  string `json:"name" parquet:"name,optional"`
+		Price *int64
+	}
+	type order struct {
+		Items []*item    `parquet:",list,optional"`
+		Paid  *time.Time `parquet:",timestamp(microsecond)"`
+		First *item
+	}
+	want := []*order{
+		{Items: []*item{{Name: "a", Price: new(int64(0))}, nil, {Name: "b"}}, Paid: new(time.UnixMicro(1_800_000_000_000_001).UTC())},
+		nil,
+		{First: &item{Name: "c", Price: new(int64(-7))}},
+	}
+	dir := t.TempDir()
+	to := archive.To[string, order](dir, parquet.Format())
+	must(t, errors.Join(write(t, to, 0, want[:2]...), write(t, to, 2, want[2:]...), to.(io.Closer).Close()))
+	if got := read[order](t, expectFiles(t, dir+"/*.parquet", 1)[0]); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %+v and %+v", got[0], got[1], got[2])
+	}
+}
+
+func TestFilesAreCompressed(t *testing.T) {
+	dir := t.TempDir()
+	to := archive.To[string, []string](dir, parquet.Format())
+	must(t, errors.Join(write(t, to, 0, new(slices.Repeat([]string{"ten bytes."}, 10_000))), to.(io.Closer).Close()))
+	info, err := os.Stat(expectFiles(t, dir+"/*.parquet", 1)[0])
+	must(t, err)
+	if info.Size() > 10_000 {
+		t.Errorf("the file has %d bytes", info.Size())
+	}
+}
+
+// Each process is killed with an unfinished file, and its successor has another format or other columns.
+func TestDeployBeginsNewFiles(t *testing.T) {
+	type before struct{ Removed *string }
+	type after struct{ Added *int64 }
+	old, next := &before{new("a")}, &after{new(int64(1))}
+	dir := t.TempDir()
+	must(t, write(t, archive.To[string, before](dir), 0, old))
+	must(t, write(t, archive.To[string, before](dir, parquet.Format()), 1, old))
+	if err := write(t, archive.To[string, before](dir), 2, old); err == nil || !strings.Contains(err.Error(), "unfinished parquet files") {
+		t.Errorf("a program without Parquet got %v", err)
+	}
+	to := archive.To[string, after](dir, parquet.Format())
+	must(t, errors.Join(write(t, to, 2, next), to.(io.Closer).Close()))
+
+	expectFiles(t, dir+"/*.jsonl", 1)
+	files := expectFiles(t, dir+"/*.parquet", 2)
+	if got := read[before](t, files[0]); !reflect.DeepEqual(got, []*before{old}) {
+		t.Errorf("the first file has %+v", got)
+	}
+	if got := read[after](t, files[1]); !reflect.DeepEqual(got, []*after{next}) {
+		t.Errorf("the second file has %+v", got)
+	}
+}
+
+func validate[V any]() error {
+	return archive.To[string, V]("out", parquet.Format()).(interface{ Validate() error }).Validate()
+}
+
+func TestTypesAreRefused(t *testing.T) {
+	type tree struct{ Children []tree }
+	type day time.Time
+	for want, err := range map[string]error{
+		"value.Extra has the type interface {}": validate[struct{ Extra map[string]any }](),
+		"value has the type complex128":         validate[[]complex128](),
+		"value.Children has the type":           validate[tree](),
+		"export a field":                        validate[day](),
+		"rename the field Id":                   validate[struct{ ID, Id int }](),
+		"use strings or integers as keys":       validate[map[[2]int]int](),
+	} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	must(t, validate[struct {
+		Name  string
+		Extra any `json:"-"`
+	}]())
+}
+
+func TestValuesAreRejected(t *testing.T) {
+	for _, err := range []error{
+		write(t, archive.To[string, string](t.TempDir(), parquet.Format()), 0, new("\xff")),
+		write(t, archive.To[string, time.Time](t.TempDir(), parquet.Format()), 0, new(time.UnixMilli(math.MaxInt64))),
+	} {
+		if !errors.Is(err, sink.ErrRejected) {
+			t.Errorf("got %v", err)
+		}
+	}
+}
