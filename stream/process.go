@@ -168,7 +168,7 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	}
 	p.budget = budget.Budget(a.cfg.MemoryBytes)
 	if a.cfg.TuneGC && a.follower == nil { // a rebuild borrows its app's budget
-		p.atEnd(p.budget.Enforce(a.monitor.Log))
+		p.atEnd(p.budget.Enforce(a.monitor.Log, a.cfg.StateDir == "" && a.cfg.Stores == nil))
 	}
 	connection := a.cfg.client()
 	connection.Continuity = &client.Continuity{Group: a.cfg.AppID, Broken: a.clusterWentBack, Restored: a.clusterWasRestored}

@@ -63,8 +63,8 @@ func TestCollectorFollowsTheBudgets(t *testing.T) {
 	}
 	limit := func() int64 { return debug.SetMemoryLimit(-1) }
 	log := make(lines, 1)
-	stop := Budget(64 << 20).Enforce(zerolog.New(log))
-	stopOther := Budget(32 << 20).Enforce(zerolog.Nop())
+	stop := Budget(64<<20).Enforce(zerolog.New(log), false)
+	stopOther := Budget(32<<20).Enforce(zerolog.Nop(), false)
 	if limit() != 96<<20 {
 		t.Errorf("two apps have a limit of %d MiB", limit()>>20)
 	}
@@ -72,7 +72,7 @@ func TestCollectorFollowsTheBudgets(t *testing.T) {
 
 	table := make([]byte, 100<<20)
 	runtime.GC()
-	if warning := <-log; !strings.Contains(warning, "raise Config.MemoryBytes") || limit() < 125<<20 {
+	if warning := <-log; !strings.Contains(warning, "raise Config.MemoryBytes") || strings.Contains(warning, "StateDir") || limit() < 125<<20 {
 		t.Errorf("with 100 MiB in use, the limit is %d MiB and the log says %s", limit()>>20, warning)
 	}
 	runtime.KeepAlive(table)
@@ -104,7 +104,7 @@ func TestCollectorSetsOnlyTheDefaultPercent(t *testing.T) {
 	runtime.GC()
 	for before, want := range map[int]int{defaultPercent: lowestPercent, 200: 200, -1: -1} {
 		debug.SetGCPercent(before)
-		stop := Budget(1 << 30).Enforce(zerolog.Nop())
+		stop := Budget(1<<30).Enforce(zerolog.Nop(), false)
 		during := readHeap().percent
 		stop()
 		if after := readHeap().percent; during != want || after != before {
@@ -124,7 +124,7 @@ func TestFixedGarbageReplacesTheCostOfMarking(t *testing.T) {
 	runtime.GC()
 	for garbage, want := range map[int64]int{0: lowestPercent, 1 << 30: defaultPercent} {
 		FixGarbage(garbage)
-		stop := Budget(1 << 30).Enforce(zerolog.Nop())
+		stop := Budget(1<<30).Enforce(zerolog.Nop(), false)
 		got := readHeap().percent
 		stop()
 		if got != want {

@@ -50,14 +50,20 @@ func FixGarbage(bytes int64) {
 //
 // Below the limit, Enforce keeps garbage in proportion to the cost of collecting it (see garbageByCost), unless the program has
 // its own limit or its own GOGC.
-func (b Budget) Enforce(log zerolog.Logger) (stop func()) {
+//
+// storesInMemory means that the app has no state directory, so that the warning should advise one.
+func (b Budget) Enforce(log zerolog.Logger, storesInMemory bool) (stop func()) {
+	advice := "raise Config.MemoryBytes, or run more processes"
+	if storesInMemory {
+		advice = "set Config.StateDir to keep the stores on disk, " + advice
+	}
 	adjust(int64(b))
 	var warned time.Time
 	stopChecking := background.Every(checkInterval, func(now time.Time) {
 		if total, limit := adjust(0); limit > total && now.Sub(warned) >= warnInterval {
 			warned = now
 			log.Warn().Int64("budget", total).Int64("needed", limit).
-				Msg("the process needs more memory than its budget: raise Config.MemoryBytes, run more processes, or set Config.StateDir if it is empty")
+				Msg("the process needs more memory than its budget: " + advice)
 		}
 	})
 	return func() {
