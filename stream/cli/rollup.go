@@ -48,7 +48,7 @@ By default the command runs an embedded broker. With --bootstrap it connects to 
 start more processes to share the work. --check validates the file and the options, and then exits. Send SIGHUP
 to reload the file.
 
-"leat rollup FILE --help" lists all options, and docs/reference/rollup-file.md describes the file format.`,
+"leat rollup FILE --help=all" lists all options, and docs/reference/rollup-file.md describes the file format.`,
 		Example:            "  leat rollup rules.yaml\n  leat rollup rules.yaml --check\n  leat rollup rules.yaml --bootstrap kafka:9092",
 		DisableFlagParsing: true, // package program parses the options
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -14,6 +14,9 @@ import (
 	"github.com/leatlog/leat/broker"
 )
 
+// isProduction is set in builds without a broker and a console.
+const isProduction = false
+
 // brokerDir is the subdirectory of a program's data directory that holds its embedded broker's data.
 const brokerDir = "broker"
 

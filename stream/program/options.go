@@ -7,8 +7,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/maintenance"
@@ -51,13 +53,18 @@ var commandLine *options
 //		program.Main("clicks", countClicks(*size))
 //	}
 //
-// ParseFlags exits the process after --help or a usage error.
+// ParseFlags exits the process after --help or a usage error. The topology doesn't exist at that point, so the flags for
+// entities and sources appear only in --help=all.
 func ParseFlags() {
-	if commandLine != nil {
-		return
+	if commandLine == nil {
+		parseCommandLine(func() *plan.Physical { return nil })
 	}
+}
+
+// parseCommandLine sets commandLine, or exits the process.
+func parseCommandLine(planForHelp func() *plan.Physical) {
 	name := filepath.Base(os.Args[0])
-	o, err := parse(name, os.Args[1:], os.Stderr, defaultConsole)
+	o, err := parse(name, os.Args[1:], os.Stderr, defaultConsole, planForHelp)
 	if err != nil {
 		exit(fmt.Errorf("%s: %w", name, err))
 	}
@@ -65,8 +72,8 @@ func ParseFlags() {
 }
 
 // parse parses a command line, accepting both this package's flags and those registered with package flag. console is
-// the default for --console.
-func parse(name string, arguments []string, stderr io.Writer, console string) (*options, error) {
+// the default for --console. planForHelp is called only for --help, and returns nil if the topology is unknown.
+func parse(name string, arguments []string, stderr io.Writer, console string, planForHelp func() *plan.Physical) (*options, error) {
 	o := &options{given: map[string]bool{}}
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
 	f.SetOutput(io.Discard) // otherwise package flag prints the error too, followed by the full usage text
@@ -85,7 +92,7 @@ func parse(name string, arguments []string, stderr io.Writer, console string) (*
 		return nil, errors.Join(taken...)
 	}
 	if err := f.Parse(arguments); errors.Is(err, flag.ErrHelp) {
-		printHelp(stderr, f)
+		help{flags: f, plan: planForHelp(), all: slices.Contains(arguments, "--help=all")}.print(stderr)
 		return nil, err
 	} else if err != nil {
 		return nil, fmt.Errorf("%w: --help lists the options", err)

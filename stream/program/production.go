@@ -11,6 +11,8 @@ import (
 
 // This file replaces broker.go and console.go, the only files that import the broker and the console.
 
+const isProduction = true
+
 const defaultConsole = ""
 
 func (*cluster) startBroker(context.Context, *options) error {

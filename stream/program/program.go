@@ -10,7 +10,7 @@
 //
 // By default, the program starts an embedded broker, which stores its data in the user's cache directory. To use a
 // cluster instead, pass --bootstrap or a Kafka client.properties file, or set KAFKA_BOOTSTRAP_SERVERS. Run the
-// program with --help to see all flags.
+// program with --help to see the common flags, or with --help=all to see every flag that applies to it.
 //
 // The arguments after the topology are optional parts. For example, [Serve] adds HTTP handlers, [Go] runs a
 // background function, and [Configure] adjusts the app's settings.
@@ -172,8 +172,9 @@ func New(name string, t *topology.Topology, parts ...Part) *Program {
 //
 // If your program defines its own flags, call [ParseFlags] before you build the topology.
 func Main(name string, t *topology.Topology, parts ...Part) {
+	p := New(name, t, parts...)
 	if commandLine == nil {
-		ParseFlags()
+		parseCommandLine(p.planForHelp)
 		// The topology was built before the flags were parsed, so it may have used a flag's default value.
 		flag.VisitAll(func(own *flag.Flag) {
 			if commandLine.given[own.Name] {
@@ -182,7 +183,6 @@ func Main(name string, t *topology.Topology, parts ...Part) {
 		})
 	}
 	ctx, _ := terminal.UntilStopped(context.Background()) // keep handling signals until the process exits
-	p := New(name, t, parts...)
 	exit(p.result(ctx, commandLine.unlessCutShort(ctx, p.run(ctx, commandLine))))
 }
 
@@ -250,7 +250,16 @@ func (p *Program) parseArgs() (*options, error) {
 	if p.Console {
 		console = defaultConsole
 	}
-	return parse(p.name, p.Args, p.Stderr, console)
+	return parse(p.name, p.Args, p.Stderr, console, p.planForHelp)
+}
+
+// planForHelp returns the program's plan, or nil if the topology has mistakes. Those are reported when the program runs.
+func (p *Program) planForHelp() *plan.Physical {
+	built, err := p.build()
+	if err != nil {
+		return nil
+	}
+	return plan.Open(built)
 }
 
 // result prefixes err with the program's name. It returns nil if err only reflects the cancellation of ctx.
