@@ -37,9 +37,9 @@ var purePackages = packages{
 // pureFiles must follow the rules for pure packages, although the rest of their package doesn't.
 var pureFiles = []string{
 	"internal/pause/backoff.go",
-	"stream/internal/console/decode.go",
+	"internal/tool/decode/decode.go",
 	"stream/internal/lifecycle/scope/scope.go",
-	"stream/internal/console/decode_formats.go",
+	"stream/internal/lifecycle/declared/formats.go",
 	"stream/internal/console/filter.go",
 	"stream/internal/console/filter_record.go",
 	"stream/internal/console/layout.go",

@@ -2,37 +2,21 @@ package terminal_test
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"strings"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/leatlog/leat/internal/terminal"
+	"github.com/leatlog/leat/internal/testenv/pty"
 )
 
 // typed returns a pseudo-terminal on which a person has typed these keys.
 func typed(t *testing.T, keys string) *os.File {
 	t.Helper()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+	keyboard, in := pty.Open(t)
+	if _, err := keyboard.WriteString(keys); err != nil {
+		t.Fatal(err)
 	}
-	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
-	if err != nil {
-		t.Skipf("this machine has no pseudo-terminals: %v", err)
-	}
-	must(unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
-	n, err := unix.IoctlGetUint32(int(keyboard.Fd()), unix.TIOCGPTN)
-	must(err)
-	in, err := os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
-	must(err)
-	t.Cleanup(func() { keyboard.Close(); in.Close() })
-	_, err = keyboard.WriteString(keys)
-	must(err)
 	return in
 }
 

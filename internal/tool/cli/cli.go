@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/tool/command"
+	"github.com/leatlog/leat/internal/tool/decode"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -38,6 +39,10 @@ type Apps interface {
 	// DescribeGroup returns a group's members and lag. Unlike [inspect.DescribeGroup], it knows where an app begins to
 	// read a partition without a committed offset.
 	DescribeGroup(ctx context.Context, s *command.Session, group string) (*inspect.Group, error)
+	// TopicOwners returns the owners of the topics that Leat has created for apps and entities, and TopicFormats returns the formats
+	// that apps declare for a topic. Both use only the plans that the user may read. After an error, their results are incomplete.
+	TopicOwners(ctx context.Context, s *command.Session) (map[string]inspect.Owner, error)
+	TopicFormats(ctx context.Context, s *command.Session, topic string) (decode.Formats, error)
 	// AdminConsole returns the web console for a broker's admin port. If open is set, the console admits remote visitors
 	// who haven't logged in. You can call stop more than once.
 	AdminConsole(open bool, excludeTopics []string, logger zerolog.Logger) (pages http.Handler, stop func(), err error)
@@ -52,9 +57,9 @@ func Commands(apps Apps) []*cobra.Command {
 	config.Long = `Show and change settings. They have the same names as in Apache Kafka. Name the resource as "topic NAME",
 "group ID", "broker ID", or "brokers" for the cluster-wide broker defaults.`
 	return command.Escaping([]*cobra.Command{
-		brokerCommand(apps), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(), config,
+		brokerCommand(apps), certCommand(), clusterCommand(), logCommand(), produceCommand(), consumeCommand(apps), config,
 		command.Group("topic", "Create, list, describe, change and delete topics",
-			topicCreate, topicList, topicDescribe, withApps(topicAlter), withApps(topicAddPartitions), withApps(topicDelete)),
+			topicCreate, withApps(topicList), topicDescribe, withApps(topicAlter), withApps(topicAddPartitions), withApps(topicDelete)),
 		command.Group("backup", "List a backup's restorable times, copy a topic from it, or begin a new one", backupList, withApps(backupCopy), backupInit),
 		command.Group("partition", "Verify and repair a partition's replicas, and elect its leader", partitionVerify, partitionElect),
 		command.Group("group", "List, describe and delete consumer groups, and reset their offsets",

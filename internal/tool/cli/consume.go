@@ -30,7 +30,7 @@ type consumeFlags struct {
 	raw       bool
 }
 
-func consumeCommand() *cobra.Command {
+func consumeCommand(apps Apps) *cobra.Command {
 	var f consumeFlags
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC",
@@ -45,8 +45,11 @@ By default only committed records are shown, so each partition appears to end at
 --read-committed=false also shows records from open and aborted transactions. If an exactly-once app has
 crashed, its aborted records will then look like duplicates.
 
-If client.properties or SCHEMA_REGISTRY_URL names a Schema Registry, keys and values that carry a schema ID
-are decoded to JSON. --json keeps the original bytes, and adds the fields decoded_key and decoded_value.`,
+The command decodes keys and values as the web console does, unless you set --raw:
+  - Numbers, windowed keys and changelog rows become text if a stream app declares the topic's formats.
+    On a terminal, the command also guesses the format of other binary data, or shows it as hex.
+  - Data with a schema ID becomes JSON if client.properties or SCHEMA_REGISTRY_URL names a Schema Registry.
+--json keeps the original bytes, and adds the fields decoded_key and decoded_value.`,
 		Example: `  leat consume greetings --from start --count 10 --format '%p@%o %k: %s\n'`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -61,7 +64,7 @@ are decoded to JSON. --json keeps the original bytes, and adds the fields decode
 				f.Unreadable = func(err *client.UnreadableError) { cmd.PrintErrln("skipped:", command.Plain(err)) }
 			}
 			err = f.Run(cmd, func(ctx context.Context, s *command.Session) error {
-				return f.consume(ctx, s, args[0], parsed, cmd.ErrOrStderr())
+				return f.consume(ctx, s, apps, args[0], parsed, cmd.ErrOrStderr())
 			})
 			if _, ok := errors.AsType[*client.UnreadableError](err); ok {
 				return fmt.Errorf("%w. If no replica has these records, --skip-unreadable continues after them", err)
@@ -77,12 +80,12 @@ are decoded to JSON. --json keeps the original bytes, and adds the fields decode
 	cmd.Flags().BoolVar(&f.untilEnd, "until-end", false, "exit after reading the records that existed when the command started")
 	cmd.Flags().BoolVar(&f.committed, "read-committed", true, "skip aborted transactions and wait for open ones; =false shows all records")
 	cmd.Flags().BoolVar(&f.skip, "skip-unreadable", false, "report unreadable batches and skip them")
-	cmd.Flags().BoolVar(&f.raw, "raw", false, "don't decode keys and values that carry a schema ID")
+	cmd.Flags().BoolVar(&f.raw, "raw", false, "print keys and values as they are stored, without decoding them")
 	return cmd
 }
 
 // consume prints records until --count or --until-end is reached, or ctx is done.
-func (f *consumeFlags) consume(ctx context.Context, s *command.Session, topic string, layout format, notes io.Writer) error {
+func (f *consumeFlags) consume(ctx context.Context, s *command.Session, apps Apps, topic string, layout format, notes io.Writer) error {
 	value := topic
 	if f.partition >= 0 {
 		value = fmt.Sprintf("%s:%d", topic, f.partition)
@@ -102,8 +105,15 @@ func (f *consumeFlags) consume(ctx context.Context, s *command.Session, topic st
 	}
 	c := consumer{flags: f, topic: topic, format: layout, out: bufio.NewWriterSize(command.Exact(s.Out), 64<<10), ends: ends}
 	defer c.out.Flush()
-	if decode := command.SchemaConverter(s.Cluster.Registry).Decode; decode != nil && !f.raw {
-		c.schemas = &recordDecoder{ctx: ctx, decode: decode, timeout: f.Timeout, notes: notes, ids: plan.SchemaIDs{Key: true, Value: true}}
+	if !f.raw {
+		formats, err := apps.TopicFormats(ctx, s, topic)
+		if err != nil && ctx.Err() == nil {
+			s.Warn("records may not be decoded, because the apps' plans can't be read: %v; --raw doesn't need the plans", err)
+		}
+		c.decoder = &recordDecoder{
+			ctx: ctx, topic: topic, formats: formats, schemas: command.SchemaConverter(s.Cluster.Registry).Decode,
+			timeout: f.Timeout, notes: notes, guesses: command.IsTerminal(s.Out) && !f.JSON, asJSON: f.JSON,
+		}
 	}
 	if f.untilEnd {
 		maps.DeleteFunc(begin, func(p client.Partition, offset int64) bool { return offset >= ends[p] })
@@ -165,7 +175,7 @@ type consumer struct {
 	flags   *consumeFlags
 	topic   string
 	format  format
-	schemas *recordDecoder // nil if records are not decoded
+	decoder *recordDecoder // nil if records are not decoded
 	out     *bufio.Writer
 	ends    map[client.Partition]int64
 	left    int // with --until-end, the number of partitions still being read
@@ -175,7 +185,7 @@ type consumer struct {
 
 // setLine formats a record into c.line.
 func (c *consumer) setLine(partition int32, r *plan.Record) error {
-	key, value, err := c.schemas.toJSON(partition, r)
+	key, value, err := c.decoder.decode(partition, r)
 	if err != nil {
 		return err
 	}

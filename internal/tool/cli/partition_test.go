@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	streamcli "github.com/leatlog/leat/stream/cli"
 )
 
 // replicated is a cluster of three nodes with the topic orders, which has one partition.
@@ -194,7 +195,7 @@ func TestConsumeSaysWhyItWaits(t *testing.T) {
 	noError(t, os.Truncate(r.path(leader, "orders-0/00000000000000000000.log"), 0))
 	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	notes := output{line: make(chan string, 10)}
-	cmd := consumeCommand()
+	cmd := consumeCommand(streamcli.Apps{})
 	done := make(chan error)
 	cmd.SetErr(&notes)
 	cmd.SetArgs([]string{"orders", "--bootstrap", r.Addr})

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr/srfake"
 
 	"github.com/leatlog/leat/internal/kafka/properties"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/clitest"
 	"github.com/leatlog/leat/internal/tool/command"
 )
@@ -55,8 +56,8 @@ func TestProduceAndConsumeWithSchemas(t *testing.T) {
 	}
 
 	registry.Intercept(func(w http.ResponseWriter, _ *http.Request) bool { w.WriteHeader(http.StatusBadGateway); return true })
-	d := recordDecoder{ctx: t.Context(), decode: command.SchemaConverter(registryOf(t, file)).Decode}
-	if _, err := d.part("key", 0, 0, []byte(raw)); err == nil || !strings.Contains(err.Error(), "--raw shows") {
+	d := recordDecoder{ctx: t.Context(), schemas: command.SchemaConverter(registryOf(t, file)).Decode}
+	if _, _, err := d.decode(0, &plan.Record{Key: []byte(raw)}); err == nil || !strings.Contains(err.Error(), "--raw shows") {
 		t.Errorf("in an outage: %v", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -85,46 +86,79 @@ func topicView(t *client.Topic, sizes map[client.Partition]int64) topicJSON {
 	if t.ID != [16]byte{} {
 		v.ID = base64.RawURLEncoding.EncodeToString(t.ID[:])
 	}
-	var total int64
 	for i, p := range t.Partitions {
 		partition := partitionJSON{Partition: int32(i), Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR}
 		if size, known := sizes[client.Partition{Topic: t.Name, Partition: int32(i)}]; known {
 			partition.Size = &size
-			v.Size = &total
-			total += size
+			inspect.Add(&v.Size, &size)
 		}
 		v.Partitions = append(v.Partitions, partition)
 	}
 	return v
 }
 
-func topicList(c *command.Connection) *cobra.Command {
-	return &cobra.Command{
+func topicList(c *command.Connection, apps Apps) *cobra.Command {
+	var all bool
+	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List topics and the size of their data",
 		Long: `List topics. SIZE counts one replica of each partition. It is blank if the brokers do not
-report it.`,
+report it.
+
+On a terminal, the topics that Leat has created for a stream app or an entity share one line. Files,
+pipes and --json receive every topic.`,
 		Args: cobra.NoArgs,
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, _ []string) error {
 			topics, err := s.Topics(ctx)
 			if err != nil {
 				return err
 			}
-			sizes := inspect.PartitionSizes(inspect.LogDirs(ctx, s.Client, nil))
-			views := []topicJSON{}
-			for _, name := range slices.Sorted(maps.Keys(topics)) {
-				views = append(views, topicView(topics[name], sizes))
-			}
-			defer warnAboutFewReplicas(ctx, s, replicationFactors(views...))
-			return s.PrintTable(views, []any{"TOPIC", "PARTITIONS", "REPLICAS", "SIZE"}, func(t topicJSON) []any {
-				replicas := 0
-				if len(t.Partitions) > 0 {
-					replicas = len(t.Partitions[0].Replicas)
+			var owners map[string]inspect.Owner
+			if !all && !s.JSON && command.IsTerminal(s.Out) {
+				if owners, err = apps.TopicOwners(ctx, s); err != nil {
+					s.Warn("some apps' topics are listed separately, because their plans can't be read: %v", err)
 				}
-				return []any{t.Name, len(t.Partitions), replicas, sizeText(t.Size)}
-			})
+			}
+			return listTopics(ctx, s, topics, owners)
 		}),
 	}
+	cmd.Flags().BoolVar(&all, "all", false, "list each topic of an app or an entity, even on a terminal")
+	return cmd
+}
+
+// listTopics prints topics, with one line for those that have the same owner.
+func listTopics(ctx context.Context, s *command.Session, topics map[string]*client.Topic, owners map[string]inspect.Owner) error {
+	sizes := inspect.PartitionSizes(inspect.LogDirs(ctx, s.Client, nil))
+	views := []topicJSON{}
+	var rows []inspect.TopicRow
+	for _, name := range slices.Sorted(maps.Keys(topics)) {
+		views = append(views, topicView(topics[name], sizes))
+		row := inspect.NewTopicRow(topics[name], sizes)
+		row.Owner = owners[name]
+		rows = append(rows, row)
+	}
+	defer warnAboutFewReplicas(ctx, s, replicationFactors(views...))
+	return s.Print(views, func(w io.Writer) {
+		command.Row(w, "TOPIC", "PARTITIONS", "REPLICAS", "SIZE")
+		hint := ""
+		for _, row := range inspect.FoldTopics(rows) {
+			command.Row(w, rowName(row), row.Count, row.Replication, sizeText(row.Size))
+			if row.Summed > 0 {
+				hint = "\n--all lists each topic of an app or an entity.\n"
+			}
+		}
+		fmt.Fprint(w, hint)
+	})
+}
+
+func rowName(row inspect.TopicRow) string {
+	switch {
+	case row.Entity != "":
+		return fmt.Sprintf("entity %s (%s)", row.Entity, english.Plural(row.Summed, "topic", ""))
+	case row.App != "":
+		return fmt.Sprintf("app %s (%s)", row.App, english.Plural(row.Summed, "internal topic", ""))
+	}
+	return row.Topic
 }
 
 func topicDescribe(c *command.Connection) *cobra.Command {

@@ -2,12 +2,11 @@ package command
 
 import (
 	"io"
-	"os"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/leatlog/leat/internal/security/printable"
+	"github.com/leatlog/leat/internal/terminal"
 )
 
 // Escaping makes the commands and their subcommands escape control characters in all output. Any client can choose a
@@ -25,12 +24,16 @@ func Escaping(commands []*cobra.Command) []*cobra.Command {
 // Exact returns a writer for raw data, which must reach files and pipes unchanged. Output to a terminal is still
 // escaped.
 func Exact(out io.Writer) io.Writer {
-	w, ok := out.(*printable.Writer)
-	if !ok {
-		return out
+	if w, ok := out.(*printable.Writer); ok && !IsTerminal(w) {
+		return w.To
 	}
-	if file, ok := w.To.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
-		return w
+	return out
+}
+
+// IsTerminal reports whether a command's output goes to a terminal, where a person will read it.
+func IsTerminal(out io.Writer) bool {
+	if w, ok := out.(*printable.Writer); ok {
+		out = w.To
 	}
-	return w.To
+	return terminal.Is(out)
 }

@@ -22,7 +22,7 @@ type Record struct {
 	Value       *string  `json:"value"`
 	ValueBase64 []byte   `json:"value_base64,omitempty"`
 	Headers     []Header `json:"headers,omitempty"`
-	// DecodedKey and DecodedValue hold the JSON form of schema-encoded data. [ParseJSON] ignores them.
+	// DecodedKey and DecodedValue hold the JSON form of binary data whose schema or format is known. [ParseJSON] ignores them.
 	DecodedKey   json.RawMessage `json:"decoded_key,omitempty"`
 	DecodedValue json.RawMessage `json:"decoded_value,omitempty"`
 }

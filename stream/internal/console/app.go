@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
+	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -426,10 +427,10 @@ func (a *app) combine() {
 	if len(a.processes) > 0 && len(a.answering()) == len(a.processes) && a.Access != seeTasks {
 		a.lag = nil // use the processes' lag instead, which is fresher and more complete
 		for _, s := range a.graph.Sources {
-			add(&a.lag, &s.Lag)
+			inspect.Add(&a.lag, &s.Lag)
 		}
 		for _, p := range a.processes {
-			add(&a.lag, &p.status.SinkLag)
+			inspect.Add(&a.lag, &p.status.SinkLag)
 		}
 	}
 	// Access was checked only for Topics. Drop any other dead-letter topic, because a rogue member could name any topic.

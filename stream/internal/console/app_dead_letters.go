@@ -12,6 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/tool/decode"
+	"github.com/leatlog/leat/stream/internal/lifecycle/declared"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
 )
@@ -56,7 +58,7 @@ type letterTopic struct {
 	// error that contains a record ID would create one group per dead letter. So once a cause has more than maxVariants
 	// groups, they are merged.
 	causes  map[causeKey][]letterGroup
-	schemas schemas
+	schemas plan.SchemaDecoder
 }
 
 // letterGroup summarizes the dead letters that failed in the same operator with the same error.
@@ -81,11 +83,11 @@ type causeKey struct{ operator, pattern string }
 func lettersPage(ctx context.Context, r *request, a *app) (any, error) {
 	d := lettersData{appHead: a.appHead, Topics: []letterTopic{}}
 	d.Done, _ = strconv.ParseUint(r.FormValue("done"), 10, 63) // the parameter is optional
-	formats := declaredFormats(cmp.Or(a.plan, &deploy.Manifest{}))
+	manifest := cmp.Or(a.plan, &deploy.Manifest{})
 	for _, topic := range a.graph.DeadLetters {
-		t := letterTopic{Topic: topic, Groups: []letterGroup{}, schemas: r.console.schemas(), causes: map[causeKey][]letterGroup{}}
+		t := letterTopic{Topic: topic, Groups: []letterGroup{}, schemas: r.console.cfg.Schemas.Decode, causes: map[causeKey][]letterGroup{}}
 		report, err := r.redrive(ctx, redrive.Options{App: a.App, Topic: topic, DryRun: true, Each: func(partition int32, letter *plan.Record, incomplete bool) error {
-			return t.add(partition, letter, incomplete, formats)
+			return t.add(partition, letter, incomplete, manifest)
 		}})
 		if err != nil && !errors.Is(err, errEnoughDeadLetters) {
 			return nil, err
@@ -98,7 +100,7 @@ func lettersPage(ctx context.Context, r *request, a *app) (any, error) {
 	return d, nil
 }
 
-func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool, formats map[string]recordFormats) error {
+func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool, manifest *deploy.Manifest) error {
 	t.More = t.Waiting == countedDeadLetters
 	if t.More {
 		return errEnoughDeadLetters
@@ -124,11 +126,11 @@ func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool,
 		t.Ungrouped++
 		return nil
 	}
-	format := formats[string(about[plan.HeaderTopic])]
+	format := declared.FormatsIn(manifest, string(about[plan.HeaderTopic]))
 	if about[plan.HeaderInput] != nil {
-		format = recordFormats{Key: string(about[plan.HeaderKeyFormat]), Value: string(about[plan.HeaderValueFormat])}
+		format = decode.Formats{Key: string(about[plan.HeaderKeyFormat]), Value: string(about[plan.HeaderValueFormat])}
 	}
-	one.Example = t.schemas.newRecordRow(client.Partition{Topic: t.Topic, Partition: partition}, letter, format, cellBytes)
+	one.Example = newRecordRow(t.schemas, client.Partition{Topic: t.Topic, Partition: partition}, letter, format, cellBytes)
 	groups = append(groups, one)
 	if len(groups) > maxVariants {
 		for _, variant := range groups[1:] {

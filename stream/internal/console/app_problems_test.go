@@ -189,7 +189,7 @@ func TestDeadLettersAreGroupedByOperatorAndError(t *testing.T) {
 	topic := letterTopic{causes: map[causeKey][]letterGroup{}}
 	add := func(operator, text string, at int64) {
 		headers := []plan.Header{{Key: plan.HeaderOperator, Value: []byte(operator)}, {Key: plan.HeaderError, Value: []byte(text)}}
-		must(t, topic.add(0, &plan.Record{Timestamp: at, Headers: headers}, false, nil))
+		must(t, topic.add(0, &plan.Record{Timestamp: at, Headers: headers}, false, &deploy.Manifest{}))
 	}
 	for i := range int64(10) {
 		add("parse", fmt.Sprintf("order o-%d has the unknown field %q", i, strings.Repeat("x", int(i))), 100-i)

@@ -4,13 +4,16 @@ import (
 	"context"
 	"maps"
 	"slices"
+
+	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 type appTopicsData struct {
 	appHead
-	// Own lists the app's internal topics, and Others lists its inputs and outputs.
-	Own    []topicRow `json:"own"`
-	Others []topicRow `json:"others"`
+	// Own lists the app's internal topics, OfEntities lists its entities' topics, and Others lists its remaining inputs and outputs.
+	Own        []inspect.TopicRow `json:"own"`
+	OfEntities []inspect.TopicRow `json:"of_entities"`
+	Others     []inspect.TopicRow `json:"others"`
 }
 
 func appTopicsPage(ctx context.Context, r *request, a *app) (any, error) {
@@ -18,11 +21,15 @@ func appTopicsPage(ctx context.Context, r *request, a *app) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, owners := appTopicsData{a.appHead, []topicRow{}, []topicRow{}}, r.declared(s).owners
+	d := appTopicsData{a.appHead, []inspect.TopicRow{}, []inspect.TopicRow{}, []inspect.TopicRow{}}
+	owners := r.declared(s).owners
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
-		if owners[name] == a.App {
+		switch owner := owners[name]; {
+		case owner == inspect.Owner{App: a.App}:
 			d.Own = append(d.Own, s.topicRow(s.topics[name]))
-		} else if slices.Contains(a.graph.Topics, name) {
+		case owner.App == a.App:
+			d.OfEntities = append(d.OfEntities, s.topicRow(s.topics[name]))
+		case slices.Contains(a.graph.Topics, name):
 			d.Others = append(d.Others, s.topicRow(s.topics[name]))
 		}
 	}

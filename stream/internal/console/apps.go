@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/report"
@@ -69,12 +70,12 @@ func (a *app) row() appRow {
 		if a.FromPlan {
 			break // leave the statistics nil, so they show as unknown rather than zero
 		}
-		add(&row.Dropped, new(int64(o.AllDropped())))
+		inspect.Add(&row.Dropped, new(int64(o.AllDropped())))
 		switch o.Role {
 		case prop.Source:
-			add(&row.In, &o.InRate)
+			inspect.Add(&row.In, &o.InRate)
 		case prop.Sink:
-			add(&row.Out, &o.OutRate)
+			inspect.Add(&row.Out, &o.OutRate)
 		}
 	}
 	for _, name := range a.EntityNames {

@@ -186,6 +186,7 @@ func newEntityShowcase(t *testing.T) (*fixture, []showcase) {
 	return s.fixture, []showcase{
 		{"entity-graph", "/apps/shop", ""},
 		{"entities", "/apps/shop/entities", ""},
+		{"entity-topics", "/apps/shop/topics", ""},
 		{"entity", "/apps/shop/entities/orders", "light"},
 		{"entity-rejections", "/apps/shop/entities/seats", ""},
 		{"entity-key", keyLink("shop", "orders", "order-1041"), ""},

@@ -167,6 +167,12 @@ func TestPagesOfEntities(t *testing.T) {
 			t.Errorf("%s: got %d: %s", path, status, body)
 		}
 	}
+	if list := s.until("/topics", "Entity seats"); strings.Contains(list, "seats-events") || !strings.Contains(list, "notifications") {
+		t.Errorf("the list of topics: %s", list)
+	}
+	for _, path := range []string{"/api/topics", "/topics?q=seats", "/apps/shop/topics"} {
+		s.until(path, "seats-pending")
+	}
 }
 
 func TestDiscardingWhatWaits(t *testing.T) {

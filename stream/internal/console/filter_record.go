@@ -10,31 +10,32 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/tool/decode"
 )
 
 // filterInput is a record that is decoded only as far as a filter needs it.
 type filterInput struct {
-	*record.Record
+	record.Record
 	Partition int32
-	Formats   recordFormats
+	Formats   decode.Formats
 	// Canceled reports whether the caller has given up. The result of a filter is then meaningless. It can be nil.
 	Canceled func() bool
 
-	key, value decodedValue
+	key, value decode.Value
 }
 
 // maxHex limits how many bytes of binary data a filter sees, because hex encoding triples their size.
 const maxHex = 1 << 20
 
-func decoded(v *decodedValue, format string, b []byte) *decodedValue {
+func decoded(v *decode.Value, format string, b []byte) *decode.Value {
 	if v.Format == "" {
-		*v = decodeBytes(format, b, max(len(b), 3*maxHex))
+		*v = decode.Bytes(format, b, max(len(b), 3*maxHex))
 	}
 	return v
 }
 
-func (r *filterInput) decodedKey() *decodedValue { return decoded(&r.key, r.Formats.Key, r.Key) }
-func (r *filterInput) decodedValue() *decodedValue {
+func (r *filterInput) decodedKey() *decode.Value { return decoded(&r.key, r.Formats.Key, r.Key) }
+func (r *filterInput) decodedValue() *decode.Value {
 	return decoded(&r.value, r.Formats.Value, r.Value)
 }
 
@@ -81,7 +82,7 @@ func fieldOf(name string) filterField {
 		return func(r *filterInput) (string, bool) {
 			for _, h := range slices.Backward(r.Headers) {
 				if h.Key == header {
-					return decoded(new(decodedValue), "", h.Value).Text, h.Value != nil
+					return decoded(new(decode.Value), "", h.Value).Text, h.Value != nil
 				}
 			}
 			return "", false
@@ -105,7 +106,7 @@ func fieldOf(name string) filterField {
 
 // jsonAt returns the JSON value at a path of member names and array indexes. It streams through the document, because
 // a parsed tree could be many times larger than the record.
-func jsonAt(v *decodedValue, steps []string) (text string, found bool) {
+func jsonAt(v *decode.Value, steps []string) (text string, found bool) {
 	if len(steps) == 0 {
 		return v.Text, v.Format != "null"
 	}

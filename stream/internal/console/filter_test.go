@@ -9,7 +9,7 @@ import (
 )
 
 func sampleFilterInput() *filterInput {
-	return &filterInput{Partition: 2, Record: &record.Record{Offset: 40, Timestamp: 1700000000000, Key: []byte{0, 0, 0, 7},
+	return &filterInput{Partition: 2, Record: record.Record{Offset: 40, Timestamp: 1700000000000, Key: []byte{0, 0, 0, 7},
 		Value:   []byte(`{"id":9007199254740993,"total":99.5,"note":null,"paid":true,"items":[{"sku":"A-1"},{"sku":"B \u00e9"}]}`),
 		Headers: []record.Header{{Key: "leat.app", Value: []byte("shop")}}}}
 }

@@ -8,21 +8,22 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/internal/tool/decode"
+	"github.com/leatlog/leat/internal/tool/inspect"
+	"github.com/leatlog/leat/stream/internal/lifecycle/declared"
 )
 
-// manifests caches the topic information from all apps' manifests.
+// manifests caches what the apps' plans declare about topics.
 type manifests struct {
-	mu    sync.Mutex
-	plans map[string]planVersion // the versions last read, by app
+	mu       sync.Mutex
+	versions map[string]planVersion // the versions last read, by plan topic
 	declarations
 }
 
-// declarations maps topics to their record formats, and internal topics to the apps that own them. The maps are
-// immutable.
+// declarations holds the apps' plans, and the topics' owners according to those plans. Both are immutable.
 type declarations struct {
-	formats map[string]recordFormats
-	owners  map[string]string
+	plans  declared.Plans
+	owners map[string]inspect.Owner
 }
 
 type planVersion struct {
@@ -31,43 +32,38 @@ type planVersion struct {
 }
 
 // formatsOf returns the formats that apps declare for a topic. They are only hints, so it ignores errors.
-func (s *session) formatsOf(topic string) recordFormats {
+func (s *session) formatsOf(topic string) decode.Formats {
 	now, err := s.snapshot()
 	if err != nil {
-		return recordFormats{}
+		return decode.Formats{}
 	}
-	return s.declared(now).formats[topic]
+	plans := s.declared(now).plans
+	ctx, cancel := context.WithTimeout(s.ctx, s.console.partTimeout)
+	defer cancel()
+	formats, _ := plans.Formats(ctx, s.client, topic)
+	return formats
 }
 
 // declared returns the apps' topic declarations, rereading the manifests if any has changed. Unreadable manifests are
 // skipped.
 func (s *session) declared(now *snapshot) declarations {
-	plans := map[string]planVersion{}
-	for _, g := range now.groups {
+	versions := map[string]planVersion{}
+	for _, g := range slices.Concat(now.groups, now.apps) {
 		if t := now.topics[plan.ManifestTopicName(g.Name)]; t != nil {
-			plans[g.Name] = planVersion{t.ID, now.ends[client.Partition{Topic: t.Name}]}
+			versions[t.Name] = planVersion{t.ID, now.ends[client.Partition{Topic: t.Name}]}
 		}
 	}
 	f := &s.manifests
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !maps.Equal(plans, f.plans) {
+	if !maps.Equal(versions, f.versions) {
 		ctx, cancel := context.WithTimeout(s.ctx, s.console.partTimeout)
 		defer cancel()
-		f.plans = plans
-		f.declarations = declarations{map[string]recordFormats{}, map[string]string{}}
-		for _, app := range slices.Sorted(maps.Keys(plans)) {
-			if m, _ := plantopic.ReadManifest(ctx, s.client, app); m != nil {
-				maps.Copy(f.formats, declaredFormats(m))
-				for _, topic := range m.CreatedTopics() {
-					if plan.IsCreatedName(app, topic) { // a manifest could claim any topic
-						f.owners[topic] = app
-					}
-				}
-			}
-		}
+		f.versions = versions
+		f.plans, _ = declared.Read(ctx, s.client, slices.Collect(maps.Keys(versions)))
+		f.owners, _ = f.plans.Owners(ctx, s.client)
 		if ctx.Err() != nil {
-			f.plans = nil // don't cache the failure, so that the next call retries
+			f.versions = nil // don't cache the failure, so that the next call retries
 		}
 	}
 	return f.declarations

@@ -108,9 +108,9 @@ func groupPage(ctx context.Context, r *request) (any, error) {
 		o.Written = s.writeRate(p)
 		o.Consumed = s.consumeRate(g.Group, p)
 		o.stuck = s.stuckFor(g.Group, p, orZero(o.Committed))
-		add(&d.Lag, o.Lag)
-		add(&d.Written, o.Written)
-		add(&d.Consumed, o.Consumed)
+		inspect.Add(&d.Lag, o.Lag)
+		inspect.Add(&d.Written, o.Written)
+		inspect.Add(&d.Consumed, o.Consumed)
 	}
 	var observed time.Duration
 	if len(s.before) > 0 {

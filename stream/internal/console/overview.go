@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"slices"
+
+	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
 // overviewApps is the number of apps on the overview.
@@ -45,7 +47,7 @@ func overviewPage(ctx context.Context, r *request, s *snapshot) (any, error) {
 		d.Partitions += len(t.Partitions)
 	}
 	for _, b := range s.brokers {
-		add(&d.Data, b.Data)
+		inspect.Add(&d.Data, b.Data)
 	}
 	return d, nil
 }

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
-	"github.com/leatlog/leat/internal/tool/dump"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/tool/decode"
 )
 
 const (
@@ -26,34 +26,21 @@ type recordRow struct {
 	Partition   int32        `json:"partition"`
 	Offset      int64        `json:"offset"`
 	Timestamp   int64        `json:"timestamp"`
-	Key         decodedValue `json:"key"`
-	Value       decodedValue `json:"value"`
+	Key         decode.Value `json:"key"`
+	Value       decode.Value `json:"value"`
 	HeaderCount int          `json:"header_count"`
 	Link        string       `json:"link"`
 }
 
-func (s schemas) newRecordRow(p client.Partition, r *record.Record, formats recordFormats, limit int) recordRow {
-	plain := s.plain(p.Topic, r, formats)
-	key := shown(plain.formats.Key, plain.Key, len(r.Key), plain.keyErr, limit)
-	value := shown(plain.formats.Value, plain.Value, len(r.Value), plain.valueErr, limit)
-	return recordRow{p.Partition, r.Offset, r.Timestamp, key, value, len(r.Headers), link("topics", p.Topic, "records", p.Partition, r.Offset)}
+func newRecordRow(schemas plan.SchemaDecoder, p client.Partition, r *record.Record, formats decode.Formats, limit int) recordRow {
+	key, value := decode.Fields(schemas, p.Topic, r, formats)
+	address := link("topics", p.Topic, "records", p.Partition, r.Offset)
+	return recordRow{p.Partition, r.Offset, r.Timestamp, key.Decode(limit), value.Decode(limit), len(r.Headers), address}
 }
 
-// readable converts the value of a coordinator record to JSON. Other records are returned unchanged.
-func readable(topic string, r *record.Record) *record.Record {
-	if !strings.HasPrefix(topic, "__") {
-		return r
-	}
-	decoded := *r
-	if state := dump.StateJSON(topic, r); state != nil {
-		decoded.Value = state
-	}
-	return &decoded
-}
-
-func (r *request) chosenFormats(topic string) recordFormats {
-	declared := r.formatsOf(topic)
-	return recordFormats{Key: cmp.Or(r.FormValue("key_format"), declared.Key), Value: cmp.Or(r.FormValue("value_format"), declared.Value)}
+func (r *request) chosenFormats(topic string) decode.Formats {
+	known := r.formatsOf(topic)
+	return decode.Formats{Key: cmp.Or(r.FormValue("key_format"), known.Key), Value: cmp.Or(r.FormValue("value_format"), known.Value)}
 }
 
 type recordData struct {
@@ -66,7 +53,7 @@ type recordData struct {
 
 type headerRow struct {
 	Name  string       `json:"name"`
-	Value decodedValue `json:"value"`
+	Value decode.Value `json:"value"`
 }
 
 // recordAt parses a partition and offset into a range that covers one record.
@@ -101,9 +88,9 @@ func recordPage(ctx context.Context, r *request, t *client.Topic) (any, error) {
 	}
 	d, formats := recordData{Topic: t.Name, Headers: []headerRow{}}, r.chosenFormats(t.Name)
 	fill := func(found *record.Record) {
-		d.recordRow = r.console.schemas().newRecordRow(client.Partition{Topic: t.Name, Partition: at.Partition}, found, formats, pageBytes)
+		d.recordRow = newRecordRow(r.console.cfg.Schemas.Decode, client.Partition{Topic: t.Name, Partition: at.Partition}, found, formats, pageBytes)
 		for _, h := range found.Headers[:min(len(found.Headers), maxHeaders)] {
-			d.Headers = append(d.Headers, headerRow{h.Key[:min(len(h.Key), headerBytes)], decodeBytes("", h.Value, headerBytes)})
+			d.Headers = append(d.Headers, headerRow{h.Key[:min(len(h.Key), headerBytes)], decode.Bytes("", h.Value, headerBytes)})
 		}
 	}
 	if err = r.withRecord(ctx, at, fill); err != nil && statusOf(err) == http.StatusNotFound {

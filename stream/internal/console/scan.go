@@ -92,7 +92,7 @@ func (s *selection) advance(ctx context.Context, l *lane, want int) (err error) 
 	next := from
 	for next < to && more() {
 		next, err = s.read(ctx, l.partition.Partition, next, to, note, func(r *record.Record) bool {
-			found = append(found[max(0, len(found)+1-want):], s.session.console.schemas().newRecordRow(l.partition, r, s.formats, cellBytes))
+			found = append(found[max(0, len(found)+1-want):], newRecordRow(s.session.console.cfg.Schemas.Decode, l.partition, r, s.formats, cellBytes))
 			return more()
 		})
 		if _, damaged := errors.AsType[*client.UnreadableError](err); damaged {

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -13,7 +14,9 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/tool/decode"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
@@ -21,7 +24,7 @@ import (
 type selection struct {
 	session  *session
 	topic    *client.Topic
-	formats  recordFormats
+	formats  decode.Formats
 	key      string
 	filter   recordFilter
 	searches bool    // there is a key or a filter
@@ -185,11 +188,14 @@ func (s *selection) read(ctx context.Context, partition int32, from, to int64, s
 		if !s.searches {
 			return !canceled() && each(r)
 		}
-		plain := s.session.console.schemas().plain(s.topic.Name, r, s.formats)
-		if unavailable = plain.unavailable(); unavailable != nil {
+		key, value := decode.Fields(s.session.console.cfg.Schemas.Decode, s.topic.Name, r, s.formats)
+		if err := errors.Join(key.Err, value.Err); errors.Is(err, plan.ErrTemporary) {
+			unavailable = fmt.Errorf("the search would miss records: %w: try again, or choose formats for the key and the value", err)
 			return false
 		}
-		candidate = filterInput{Record: plain.Record, Partition: partition, Formats: plain.formats, Canceled: canceled}
+		candidate = filterInput{Record: *r, Partition: partition, Formats: decode.Formats{Key: key.Format, Value: value.Format}, Canceled: canceled}
+		candidate.Key = key.Data
+		candidate.Value = value.Data
 		selected := (s.key == "" || candidate.HasKey(s.key)) && s.filter(&candidate)
 		return !canceled() && (!selected || each(r))
 	})

@@ -198,7 +198,7 @@ func (s *snapshot) summarize() {
 		}
 		for p, state := range partitionsOf(t) {
 			written := s.writeRate(p)
-			add(&s.written, written)
+			inspect.Add(&s.written, written)
 			byLeader[state.Leader] += orZero(written)
 		}
 	}
@@ -218,15 +218,15 @@ func (s *snapshot) summarize() {
 				lag := new(max(0, end-o.Offset))
 				written := s.writeRate(p)
 				g.Lagging = g.Lagging || lagging(lag, written)
-				add(&g.Lag, lag)
-				add(&g.Written, written)
-				add(&g.Consumed, s.consumeRate(g.Name, p))
+				inspect.Add(&g.Lag, lag)
+				inspect.Add(&g.Written, written)
+				inspect.Add(&g.Consumed, s.consumeRate(g.Name, p))
 			}
 		}
 		g.Lagging = g.Lagging || lagging(g.Lag, g.Written)
 		slices.Sort(g.Topics)
 		g.Topics = slices.Compact(g.Topics)
-		add(&s.consumed, g.Consumed)
+		inspect.Add(&s.consumed, g.Consumed)
 	}
 }
 
@@ -268,14 +268,6 @@ func (s *snapshot) stuckFor(group string, p client.Partition, offset int64) time
 		}
 	}
 	return 0
-}
-
-// add adds term to *sum, where nil means unknown. Unknown terms are skipped, so the sum stays nil until a term is
-// known.
-func add[N int64 | float64](sum **N, term *N) {
-	if term != nil {
-		*sum = new(orZero(*sum) + *term)
-	}
 }
 
 func orZero[N any](n *N) (value N) {

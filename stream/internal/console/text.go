@@ -5,6 +5,7 @@ import (
 	"html/template"
 	"math"
 	"reflect"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -153,4 +154,22 @@ func list(slice any) string {
 		return strings.Join(texts, ", ") + " and " + number(v.Len()-most) + " more"
 	}
 	return strings.Join(texts, ", ")
+}
+
+// makeVisible escapes invalid bytes, invisible characters and text direction controls, as in \x1b. It leaves newlines
+// and tabs alone.
+func makeVisible(text string) string {
+	var out strings.Builder
+	out.Grow(len(text))
+	for text != "" {
+		r, n := utf8.DecodeRuneInString(text)
+		printable := strconv.IsGraphic(r) && (r != utf8.RuneError || n > 1)
+		if r == '\n' || r == '\t' || printable {
+			out.WriteString(text[:n])
+		} else {
+			out.WriteString(strings.Trim(strconv.Quote(text[:n]), `"`))
+		}
+		text = text[n:]
+	}
+	return out.String()
 }

@@ -12,27 +12,10 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
 
-type topicRow struct {
-	Topic    string `json:"topic"`
-	Internal bool   `json:"internal"`
-	// App is the app that owns the topic. It is set only on the Topics page.
-	App             string   `json:"app,omitempty"`
-	Count           int      `json:"partition_count"`
-	Replication     int      `json:"replication"`
-	Offline         int      `json:"offline"`
-	UnderReplicated int      `json:"under_replicated"`
-	Size            *int64   `json:"size_bytes"`
-	Rate            *float64 `json:"records_per_second"`
-	// Summed, if not 0, means that this row totals App's internal topics, and says how many there are.
-	Summed int `json:"-"`
-}
-
-func (s *snapshot) topicRow(t *client.Topic) topicRow {
-	row := topicRow{Topic: t.Name, Internal: t.Internal, Count: len(t.Partitions)}
+func (s *snapshot) topicRow(t *client.Topic) inspect.TopicRow {
+	row := inspect.NewTopicRow(t, s.sizes)
 	for p, state := range partitionsOf(t) {
-		row.Replication = max(row.Replication, len(state.Replicas))
-		add(&row.Size, lookUp(s.sizes, p))
-		add(&row.Rate, s.writeRate(p))
+		inspect.Add(&row.Rate, s.writeRate(p))
 		if state.Leader < 0 || slices.Contains(s.absent, state.Leader) {
 			row.Offline++
 		} else if len(inspect.OutOfSync(state)) > 0 {
@@ -44,16 +27,16 @@ func (s *snapshot) topicRow(t *client.Topic) topicRow {
 
 type topicsData struct {
 	listing
-	Problems []problem  `json:"problems"`
-	Topics   []topicRow `json:"topics"`
+	Problems []problem          `json:"problems"`
+	Topics   []inspect.TopicRow `json:"topics"`
 }
 
 func topicsPage(_ context.Context, r *request, s *snapshot) (any, error) {
-	var rows, ofApps, internal []topicRow
+	var rows, ofApps, internal []inspect.TopicRow
 	owners := r.declared(s).owners
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
 		row := s.topicRow(s.topics[name])
-		row.App = owners[name]
+		row.Owner = owners[name]
 		switch {
 		case !r.asksFor(name):
 		case row.Internal:
@@ -65,41 +48,24 @@ func topicsPage(_ context.Context, r *request, s *snapshot) (any, error) {
 		}
 	}
 	if !wantsJSON(r.Request) && r.FormValue("q") == "" {
-		ofApps = sumByApp(ofApps)
+		ofApps = inspect.FoldTopics(ofApps)
 	}
 	rows = slices.Concat(rows, ofApps, internal)
-	sortRows(r, rows, map[string]func(topicRow) float64{
-		"size":   func(t topicRow) float64 { return float64(orZero(t.Size)) },
-		"rate":   func(t topicRow) float64 { return orZero(t.Rate) },
-		"health": func(t topicRow) float64 { return float64(t.Offline) + float64(t.UnderReplicated)/float64(t.Count+1) },
+	sortRows(r, rows, map[string]func(inspect.TopicRow) float64{
+		"size": func(t inspect.TopicRow) float64 { return float64(orZero(t.Size)) },
+		"rate": func(t inspect.TopicRow) float64 { return orZero(t.Rate) },
+		"health": func(t inspect.TopicRow) float64 {
+			return float64(t.Offline) + float64(t.UnderReplicated)/float64(t.Count+1)
+		},
 	})
 	d := topicsData{Problems: bySeverity(s.gaps)}
 	d.Topics, d.listing = paginate(r, rows)
 	return d, nil
 }
 
-// sumByApp collapses each app's topics into a single row.
-func sumByApp(rows []topicRow) (sums []topicRow) {
-	slices.SortStableFunc(rows, func(a, b topicRow) int { return strings.Compare(a.App, b.App) })
-	for _, row := range rows {
-		if len(sums) == 0 || sums[len(sums)-1].App != row.App {
-			sums = append(sums, topicRow{App: row.App})
-		}
-		sum := &sums[len(sums)-1]
-		sum.Summed++
-		sum.Count += row.Count
-		sum.Replication = max(sum.Replication, row.Replication)
-		sum.Offline += row.Offline
-		sum.UnderReplicated += row.UnderReplicated
-		add(&sum.Size, row.Size)
-		add(&sum.Rate, row.Rate)
-	}
-	return sums
-}
-
 type partitionsData struct {
 	listing
-	topicRow
+	inspect.TopicRow
 	Groups     []string       `json:"groups"`
 	Partitions []partitionRow `json:"partitions"`
 }
@@ -121,7 +87,7 @@ func partitionsPage(ctx context.Context, r *request, t *client.Topic) (any, erro
 		return nil, err
 	}
 	starts, ends, err := inspect.KnownBounds(ctx, r.client, inspect.Available(r.client, t), false)
-	d := partitionsData{topicRow: s.topicRow(t), Groups: []string{}}
+	d := partitionsData{TopicRow: s.topicRow(t), Groups: []string{}}
 	for p, state := range partitionsOf(t) {
 		d.Partitions = append(d.Partitions, partitionRow{p.Partition, state.Leader, state.Replicas, inspect.OutOfSync(state),
 			lookUp(starts, p), lookUp(ends, p), lookUp(s.sizes, p), s.writeRate(p)})

@@ -1,4 +1,6 @@
-package console
+// Package decode renders the keys and values of records as readable text, for the web console and `leat consume`. It must cope with
+// arbitrary bytes.
+package decode
 
 import (
 	"bytes"
@@ -15,31 +17,44 @@ import (
 	"github.com/leatlog/leat/internal/plan/statekey"
 )
 
-// This file renders record keys and values as readable text. It must cope with arbitrary bytes.
-
-// decodedValue is a decoded key or value.
-type decodedValue struct {
+// Value is a decoded key or value.
+type Value struct {
 	// Format is null, string, json, bool, int32, int64, uint64, float64 or hex.
 	Format string `json:"format"`
-	// Text is valid UTF-8. It can contain control characters: see [makeVisible].
+	// Text is valid UTF-8. It can contain control characters, so escape it before you show it.
 	Text string `json:"text"`
 	// Note holds extra information, such as a key's window or a store row's timestamp.
 	Note string `json:"note,omitempty"`
 	// Size is the number of bytes before decoding.
 	Size      int  `json:"size"`
 	Truncated bool `json:"truncated,omitempty"`
+	// Guessed is set if the data is binary, and its format was unknown or didn't match.
+	Guessed bool `json:"-"`
 }
 
-// decodeBytes decodes b into roughly limit bytes of text at most. The result doesn't alias b. format is a serde name,
-// "hex", or a format from [declaredFormats]. If format is empty, unknown or doesn't match the data, decodeBytes
-// guesses.
-func decodeBytes(format string, b []byte, limit int) decodedValue {
+// String returns the text followed by the note, as in "web (window from 2027-01-31T14:05:00Z for 1m0s)".
+func (v Value) String() string {
+	text := v.Text
+	if v.Format == "hex" || v.Format == "null" {
+		text = strings.TrimSpace(v.Format + " " + text)
+	}
+	if v.Note != "" {
+		text += " (" + v.Note + ")"
+	}
+	return text
+}
+
+// Bytes decodes b into roughly limit bytes of text at most. The result doesn't alias b. format is a serde name,
+// "hex", or the layout of a store's rows, such as "row(int64)". If format is empty, unknown or doesn't match the data,
+// Bytes guesses.
+func Bytes(format string, b []byte, limit int) Value {
 	if b == nil {
-		return decodedValue{Format: "null"}
+		return Value{Format: "null"}
 	}
 	v, ok := decodeAs(format, b, limit)
 	if !ok {
 		v, _ = decodeAs(guessFormat(b), b, limit)
+		v.Guessed = !isText(b)
 	}
 	v.Size = len(b)
 	return v
@@ -49,7 +64,7 @@ func decodeBytes(format string, b []byte, limit int) decodedValue {
 // and manifests.
 const maxFormat = 512
 
-func decodeAs(format string, b []byte, limit int) (v decodedValue, ok bool) {
+func decodeAs(format string, b []byte, limit int) (v Value, ok bool) {
 	name, inner, _ := strings.Cut(strings.TrimSuffix(format[:min(len(format), maxFormat)], ")"), "(")
 	v.Format = name
 	switch {
@@ -81,7 +96,7 @@ func decodeAs(format string, b []byte, limit int) (v decodedValue, ok bool) {
 }
 
 // decodeWrapped decodes formats that wrap another format, such as windowed(string).
-func decodeWrapped(name, inner string, b []byte, limit int) (v decodedValue, ok bool) {
+func decodeWrapped(name, inner string, b []byte, limit int) (v Value, ok bool) {
 	n := len(b)
 	note := ""
 	switch {
@@ -118,7 +133,7 @@ func decodeWrapped(name, inner string, b []byte, limit int) (v decodedValue, ok 
 	default:
 		return v, false
 	}
-	v = decodeBytes(inner, b, limit)
+	v = Bytes(inner, b, limit)
 	v.Note = strings.Trim(v.Note+", "+note, ", ")
 	return v, true
 }
@@ -160,21 +175,3 @@ func isText(b []byte) bool {
 func int64At(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
 
 func exactTimeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano) }
-
-// makeVisible escapes invalid bytes, invisible characters and text direction controls, as in \x1b. It leaves newlines
-// and tabs alone.
-func makeVisible(text string) string {
-	var out strings.Builder
-	out.Grow(len(text))
-	for text != "" {
-		r, n := utf8.DecodeRuneInString(text)
-		printable := strconv.IsGraphic(r) && (r != utf8.RuneError || n > 1)
-		if r == '\n' || r == '\t' || printable {
-			out.WriteString(text[:n])
-		} else {
-			out.WriteString(strings.Trim(strconv.Quote(text[:n]), `"`))
-		}
-		text = text[n:]
-	}
-	return out.String()
-}

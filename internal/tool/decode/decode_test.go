@@ -1,4 +1,4 @@
-package console
+package decode
 
 import (
 	"strings"
@@ -6,16 +6,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/leatlog/leat/internal/plan/statekey"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 func TestDecodeBytes(t *testing.T) {
 	const at, shown = "\x00\x00\x01\x8b\xcf\xe5\x68\x00", "2023-11-14T22:13:20Z"
 	const seven = "\x00\x00\x00\x00\x00\x00\x00\x07"
-	formats := declaredFormats(&deploy.Manifest{Stores: []deploy.ManifestStore{
-		{Changelog: "w", Kind: "window", Key: "int64", Value: "int64"},
-		{Changelog: "v", Kind: "versioned", Key: "string", Value: "json(main.T)"},
-	}})
 	for _, c := range []struct{ format, bytes, want string }{
 		{"", "", "string||"},
 		{"migrated(json(T))", "\xffleat-v\xff\x02[1]", "json|[1]|version 2 of the type"},
@@ -32,13 +27,13 @@ func TestDecodeBytes(t *testing.T) {
 		{"", "web" + at, "string|web|window from " + shown},
 		{"windowed(int64,1m0s)", seven + at, "int64|7|window from " + shown + " for 1m0s"},
 		{"session(string)", "web" + at + seven, "string|web|session from 1970-01-01T00:00:00.007Z to " + shown},
-		{formats["w"].Key, seven + at, "int64|7|window from " + shown},
-		{formats["w"].Value, at + seven, "int64|7|as of " + shown},
-		{formats["v"].Key, string(statekey.VersionKey(nil, []byte("k"), 1700000000000)), "string|k|version from " + shown},
-		{formats["v"].Value, "\x013", "json|3|"},
-		{formats["v"].Value, "\x00", "null||removed"},
+		{"windowed(int64)", seven + at, "int64|7|window from " + shown},
+		{"row(int64)", at + seven, "int64|7|as of " + shown},
+		{"versioned(string)", string(statekey.VersionKey(nil, []byte("k"), 1700000000000)), "string|k|version from " + shown},
+		{"version(json(main.T))", "\x013", "json|3|"},
+		{"version(json(main.T))", "\x00", "null||removed"},
 	} {
-		if v := decodeBytes(c.format, []byte(c.bytes), 20); v.Format+"|"+v.Text+"|"+v.Note != c.want || v.Size != len(c.bytes) {
+		if v := Bytes(c.format, []byte(c.bytes), 20); v.Format+"|"+v.Text+"|"+v.Note != c.want || v.Size != len(c.bytes) {
 			t.Errorf("%q as %q: got %+v, want %s", c.bytes, c.format, v, c.want)
 		}
 	}
@@ -47,11 +42,8 @@ func TestDecodeBytes(t *testing.T) {
 func FuzzDecodeBytes(f *testing.F) {
 	f.Add("row(session(windowed(versioned(version(json)),1s)))", []byte("\x00\x1b\xff\u202e0123456789abcdef"), uint8(5))
 	f.Fuzz(func(t *testing.T, format string, b []byte, limit uint8) {
-		if v := decodeBytes(format, b, int(limit)); v.Format == "" || !utf8.ValidString(v.Text) || len(v.Text) > max(int(limit), 32) {
+		if v := Bytes(format, b, int(limit)); v.Format == "" || !utf8.ValidString(v.Text) || len(v.Text) > max(int(limit), 32) {
 			t.Errorf("got %+v", v)
-		}
-		if text := makeVisible(string(b)); !utf8.ValidString(text) || strings.ContainsAny(text, "\x00\r\x1b\u202e") {
-			t.Errorf("got %q", text)
 		}
 	})
 }
