@@ -33,7 +33,7 @@ type counting struct {
 	group       string
 	groupWas    []topology.RepartitionOption
 	store       string
-	storeOption []topology.AggregateOption
+	storeOption []topology.TableOption
 	values      topology.Serde[int64]
 	// more is another topic to be read, by a sub-topology of its own, "" for none.
 	more    string
@@ -140,7 +140,7 @@ func TestRenamedOperatorsKeepTheirState(t *testing.T) {
 	after.group = "by-term"
 	after.groupWas = []topology.RepartitionOption{topology.Formerly("by-word")}
 	after.store = "terms"
-	after.storeOption = []topology.AggregateOption{topology.Formerly("counts")}
+	after.storeOption = []topology.TableOption{topology.Formerly("counts")}
 	dir := t.TempDir()
 	r := c.reader(before.out)
 	got := newCounts()
@@ -240,7 +240,7 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 	}
 
 	var log syncBuffer
-	other.storeOption = []topology.AggregateOption{topology.Version(2).FromNow()}
+	other.storeOption = []topology.TableOption{topology.Version(2).FromNow()}
 	app = c.start(other.plan(t), func(cfg *stream.Config) {
 		cfg.Logger = zerolog.New(&log)
 	})
@@ -252,7 +252,7 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 	if err := c.start(first.plan(t), nil).wait(); !errors.As(err, &misread) {
 		t.Errorf("the first plan again: %v", err)
 	}
-	first.storeOption = []topology.AggregateOption{topology.Version(3).FromRetained()}
+	first.storeOption = []topology.TableOption{topology.Version(3).FromRetained()}
 	app = c.start(first.plan(t), nil)
 	app.reach(stream.Running)
 	app.stopped()
@@ -310,7 +310,7 @@ func TestRollingUpgrade(t *testing.T) {
 
 	renamed := counted
 	renamed.store = "terms"
-	renamed.storeOption = []topology.AggregateOption{topology.Formerly("counts")}
+	renamed.storeOption = []topology.TableOption{topology.Formerly("counts")}
 	same := c.start(renamed.plan(t), nil)
 	same.reach(stream.Running)
 	c.produce(counted.in, words(10)...)

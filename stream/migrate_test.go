@@ -32,7 +32,7 @@ func TestRollingMigration(t *testing.T) {
 	c := newCluster(t)
 	before := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
 	after := before
-	after.storeOption = []topology.AggregateOption{topology.Migrate(2, func(n int64) int64 { return 100 * n })}
+	after.storeOption = []topology.TableOption{topology.Migrate(2, func(n int64) int64 { return 100 * n })}
 	r := c.reader(before.out)
 	got := newCounts()
 

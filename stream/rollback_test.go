@@ -405,7 +405,7 @@ func newJoinedTotal(t *testing.T, joins bool) *joinedTotal {
 	return a
 }
 
-func (a *joinedTotal) program(joins bool, options ...topology.AggregateOption) *topology.Plan {
+func (a *joinedTotal) program(joins bool, options ...topology.TableOption) *topology.Plan {
 	firstLetter := func(letters string) string { return letters[:1] }
 	addName := func(letters, name string) string {
 		if a.crashes.Load() {

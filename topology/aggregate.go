@@ -33,7 +33,7 @@ func (g *Grouped[K, V]) Count[_ onUse](name string, opts ...TableOption) *Table[
 //
 // f must not modify its arguments, because other operators may share them. To update a result in place, use
 // [Grouped.Aggregate].
-func (g *Grouped[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...AggregateOption) *Table[K, V] {
+func (g *Grouped[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...TableOption) *Table[K, V] {
 	return newTable[K, V](aggregateByKey(g.out, name, reducing[K](g.out, f), collect(opts)))
 }
 
@@ -46,12 +46,12 @@ func (g *Grouped[K, V]) Reduce[_ onUse](name string, f func(V, V) V, opts ...Agg
 // may modify the aggregate in place and return it, but must not retain it. Downstream functions receive the same
 // value, and must neither retain nor modify it. If your [OnError] policy drops failed records, f must leave the
 // aggregate unchanged when it fails.
-func (g *Grouped[K, V]) Aggregate[A any](name string, f func(A, V) A, opts ...AggregateOption) *Table[K, A] {
+func (g *Grouped[K, V]) Aggregate[A any](name string, f func(A, V) A, opts ...TableOption) *Table[K, A] {
 	return g.AggregateRecord(name, ofAggregate[K](f), opts...)
 }
 
 // AggregateRecord is like [Grouped.Aggregate], but f receives the whole record and can return an error.
-func (g *Grouped[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K, V]) (A, error), opts ...AggregateOption) *Table[K, A] {
+func (g *Grouped[K, V]) AggregateRecord[A any](name string, f func(A, *Record[K, V]) (A, error), opts ...TableOption) *Table[K, A] {
 	return newTable[K, A](aggregateByKey(g.out, name, aggregating(g.out, f), collect(opts)))
 }
 
@@ -265,6 +265,13 @@ func (t *Topology) checkMerger(name string, a traits, w Windows, o *options, fit
 		t.mistake(name, "sliding windows use a Merger only with OnWindowClose: add that option, or remove the Merger")
 	case !fits:
 		t.mistake(name, "Merger was given a %T, but the aggregates are %s: pass a non-nil func(%[2]s, %[2]s) %[2]s", merger, aggregates)
+	}
+}
+
+// refuseMerger reports a mistake if the options include a [Merger].
+func (t *Topology) refuseMerger(operator string, o *options) {
+	if o.merger != nil {
+		t.mistake(operator, "this operator never merges partial aggregates: remove Merger")
 	}
 }
 

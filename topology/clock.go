@@ -7,14 +7,6 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// ClockOption is the option that [WallClock] returns.
-type ClockOption interface {
-	TimerOption
-	TableOption
-	WindowOption
-	ofClock()
-}
-
 // WallClock lets the wall clock pass an operator's deadlines, so that they take effect even if no more records arrive.
 // It applies to [NewTimers], [Stream.Delay], [Every], a store with [TTL], and windows with [OnWindowClose]:
 //
@@ -33,7 +25,13 @@ type ClockOption interface {
 // Windows need an idle time of at least 1 ms, and close by the clock only after their partition has received no record at
 // all for that long. Records that arrive for a closed window are dropped. Windows also stay open while upstream windows
 // with this option are open, or while records wait upstream in [Stream.JoinTableWithin].
-func WallClock(idle time.Duration) ClockOption { return option(func(o *options) { o.idle = &idle }) }
+func WallClock(idle time.Duration) interface {
+	TimerOption
+	TableOption
+	WindowOption
+} {
+	return option(func(o *options) { o.idle = &idle })
+}
 
 // setClock applies [WallClock] to a node with a store.
 func (t *Topology) setClock(n *graph.Node, o *options) {

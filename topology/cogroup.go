@@ -50,10 +50,12 @@ func (c *Cogrouped[K, A]) merged() flow {
 func applyUpdate[K, A any](a A, r *Record[K, update[A]]) (A, error) { return r.Value.apply(a), nil }
 
 // Aggregate folds the records from all inputs into one aggregate per key, in time order. It follows the rules of
-// [Grouped.Aggregate].
+// [Grouped.Aggregate], but takes no [Merger].
 func (c *Cogrouped[K, A]) Aggregate[_ onUse](name string, opts ...TableOption) *Table[K, A] {
 	s := c.merged()
-	return newTable[K, A](aggregateByKey(s, name, aggregating(s, applyUpdate[K, A]), collect(opts)))
+	o := collect(opts)
+	s.t.refuseMerger(name, o)
+	return newTable[K, A](aggregateByKey(s, name, aggregating(s, applyUpdate[K, A]), o))
 }
 
 // AggregateIn folds the records from all inputs into one aggregate per key and window. Session windows require a

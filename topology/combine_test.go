@@ -47,7 +47,7 @@ func countWords(windows *topology.Windows, combined bool) *topology.Topology {
 	group := top.From(words).GroupBy("initials", initial)
 	merger := topology.Merger(addCounts)
 	if windows == nil {
-		opts := []topology.AggregateOption{merger}
+		opts := []topology.TableOption{merger}
 		if !combined {
 			opts = nil
 		}
@@ -125,7 +125,7 @@ func TestCombiningShowsNoOmittedField(t *testing.T) {
 		Secret string `json:"-"`
 	}
 	join := func(a, b string) string { return a + b }
-	for _, options := range [][]topology.AggregateOption{nil, {topology.Merger(join)}} {
+	for _, options := range [][]topology.TableOption{nil, {topology.Merger(join)}} {
 		top := topology.New()
 		top.From(words).MapValues(func(word string) note { return note{word, "!"} }).
 			GroupBy("initials", func(n note) string { return initial(n.Text) }).

@@ -31,7 +31,7 @@ const defaultFeedRetention = 7 * 24 * time.Hour
 //
 // While the source is down or lagging, windows and joins wait for it. [OnError] also applies to input that the source
 // can't decode.
-func (t *Topology) FromSource[K, V any](name string, src source.Source[K, V], opts ...FromSourceOption) *Stream[K, V] {
+func (t *Topology) FromSource[K, V any](name string, src source.Source[K, V], opts ...SourceOption) *Stream[K, V] {
 	return fromSource(t, plan.Feed{Name: name}, src, collect(opts))
 }
 
@@ -44,7 +44,7 @@ func (t *Topology) FromSource[K, V any](name string, src source.Source[K, V], op
 //
 // The source's order decides which row wins. Webhooks have no order, so for an HTTP source with [EventTime], the row with
 // the latest event time wins, and an older one isn't stored.
-func (t *Topology) TableFromSource[K, V any](name string, src source.Source[K, V], opts ...FromSourceOption) *Table[K, V] {
+func (t *Topology) TableFromSource[K, V any](name string, src source.Source[K, V], opts ...SourceOption) *Table[K, V] {
 	o := collect(opts)
 	version := o.takeVersion()
 	return fromSource(t, plan.Feed{Name: name, Table: true}, src, o).ToTable(name, version)

@@ -17,17 +17,11 @@ type (
 	// TopicOption configures [NewTopic]. The options are [Partitions], [Retention], [Compacted], [AppendTime] and
 	// [WithoutTimeHeader].
 	TopicOption interface{ ofTopic() }
-	// SourceOption configures [Topology.From]. The options are [EventTime], [StartLatest], [MaxAhead], [MovesTime],
-	// [TimeGuards], [Disorder], [LoadFirst], [IdleTimeout], [PartitionedBy], [Feedback], [KeepOrigin], [Named], [OnError]
-	// and [Version].
-	SourceOption interface {
-		FromSourceOption
-		ofSource()
-	}
-	// FromSourceOption configures [Topology.FromSource] and [Topology.TableFromSource]. The options are [Partitions],
-	// [Retention], [ValueSerde], [EventTime], [MaxAhead], [MovesTime], [TimeGuards], [Disorder], [IdleTimeout], [Named],
-	// [OnError] and [Version].
-	FromSourceOption interface{ ofFromSource() }
+	// SourceOption configures [Topology.From], [Topology.FromSource] and [Topology.TableFromSource]. The options are
+	// [EventTime], [MaxAhead], [MovesTime], [TimeGuards], [Disorder], [IdleTimeout], [KeepOrigin], [Named], [OnError] and
+	// [Version]. From also accepts [StartLatest], [LoadFirst], [PartitionedBy] and [Feedback]. The other two create a topic
+	// of their own, and accept [Partitions], [Retention] and [ValueSerde] for it.
+	SourceOption interface{ ofSource() }
 	// Option configures an operator that takes no name argument, such as [Stream.Filter]. The options are [Named],
 	// [OnError] and [Version]. [Stream.To] also accepts [WithHistory], and processors accept [AnyOrder].
 	Option interface {
@@ -45,17 +39,13 @@ type (
 		AsyncOption
 		TimerOption
 	}
-	// TimerOption configures [NewTimers] and [Stream.Delay]. The options are [WallClock] and every [StoreOption].
+	// TimerOption configures [NewTimers], [Stream.Delay] and [Every]. The options are [WallClock] and, except for Every,
+	// every [StoreOption].
 	TimerOption interface{ ofTimers() }
 	// TableOption configures [Stream.ToTable], [NewKeyValueStore] and aggregations without windows. The options are
-	// [TTL], [WallClock] and every [StoreOption]. Aggregations also accept [AnyOrder].
-	TableOption interface {
-		AggregateOption
-		ofTable()
-	}
-	// AggregateOption configures [Grouped.Reduce] and [Grouped.Aggregate]. The options are [Merger] and every
-	// [TableOption].
-	AggregateOption interface{ ofAggregation() }
+	// [TTL], [WallClock] and every [StoreOption]. Aggregations also accept [AnyOrder], and [Grouped.Reduce] and
+	// [Grouped.Aggregate] accept a [Merger].
+	TableOption interface{ ofTable() }
 	// WindowOption configures a windowed aggregation. The options are [OnWindowClose], [WallClock],
 	// [Retention], [Merger], [AnyOrder] and every [StoreOption].
 	WindowOption interface{ ofWindow() }
@@ -70,14 +60,11 @@ type option func(*options)
 
 func (option) ofTopic()       {}
 func (option) ofSource()      {}
-func (option) ofFromSource()  {}
 func (option) ofUnnamed()     {}
 func (option) ofRepartition() {}
 func (option) ofTable()       {}
-func (option) ofAggregation() {}
 func (option) ofWindow()      {}
 func (option) ofTimers()      {}
-func (option) ofClock()       {}
 func (option) ofAsync()       {}
 
 // options holds the settings of one operator.
@@ -150,7 +137,7 @@ func OnError(policy ErrorPolicy) ErrorOption { return option(func(o *options) { 
 // Partitions sets a topic's partition count. By default, a repartition topic has as many partitions as the topics
 // that feed it, and a topic declared with [NewTopic] uses the cluster's default.
 func Partitions(count int32) interface {
-	FromSourceOption
+	SourceOption
 	TopicOption
 	RepartitionOption
 } {
@@ -179,7 +166,7 @@ func AppendTime() TopicOption { return option(func(o *options) { o.appendTime = 
 //
 // If the results go to a [Compacted] topic or a sink that upserts, the store can keep them longer. See [DiscardClosed].
 func Retention(d time.Duration) interface {
-	FromSourceOption
+	SourceOption
 	TopicOption
 	WindowOption
 } {
@@ -241,7 +228,7 @@ func OnWindowClose() WindowOption { return option(func(o *options) { o.onClose =
 // With session windows, [WindowedGroup.Aggregate] requires a Merger, because a record can bridge two sessions. The
 // earlier session's aggregate is the first argument.
 func Merger[A any](f func(A, A) A) interface {
-	AggregateOption
+	TableOption
 	WindowOption
 } {
 	return option(func(o *options) { o.merger = f })
@@ -250,7 +237,7 @@ func Merger[A any](f func(A, A) A) interface {
 // SerdeOption configures any operator that serializes values to a store or an internal topic, including
 // [Stream.ToSink]. The options are [ValueSerde], [Migrate], [MigrateFrom], [OnError] and [Version].
 type SerdeOption interface {
-	FromSourceOption
+	SourceOption
 	RepartitionOption
 	StoreOption
 }

@@ -10,6 +10,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // optionValues has an expression for each option.
@@ -43,7 +47,8 @@ var optionValues = map[string]string{
 var operatorOptions = []struct{ call, options string }{
 	{`topology.New(`, "OnError"},
 	{`topology.NewTopic("n", serde.String, serde.String, `, "Partitions Retention Compacted"},
-	{`t.From(in, `, "Named OnError EventTime StartLatest MaxAhead MovesTime TimeGuards LoadFirst IdleTimeout PartitionedBy"},
+	{`t.From(in, `, ofSources},
+	{`t.FromSource[string, string]("n", nil, `, ofSources},
 	{`s.To(in, `, "Named OnError"},
 	{`s.ToSink("n", nil, `, "ValueSerde OnError"},
 	{`s.Filter(nil, `, "Named OnError"},
@@ -62,12 +67,13 @@ var operatorOptions = []struct{ call, options string }{
 	{`table.JoinForeign("n", table, same, join, `, ofStores},
 	{`table.Suppress("n", topology.UntilTimeLimit(0), `, ofStores},
 	{`s.MapValuesAsync[string]("n", nil, `, ofStores + "Concurrency CallTimeout"},
-	{`s.ToTable("n", `, ofStores + "TTL"},
-	{`s.GroupByKey().Count("n", `, ofStores + "TTL"},
+	{`s.ToTable("n", `, ofStores + "TTL Merger"},
+	{`s.GroupByKey().Count("n", `, ofStores + "TTL Merger"},
 	{`s.GroupByKey().Window(topology.Tumbling(time.Hour)).Aggregate("n", join, `, ofStores + "OnWindowClose Retention Merger"},
 }
 
 const (
+	ofSources      = "Named OnError EventTime StartLatest MaxAhead MovesTime TimeGuards LoadFirst IdleTimeout PartitionedBy Partitions Retention ValueSerde"
 	ofStores       = "InMemory ValueSerde OnError Formerly "
 	ofRepartitions = "Partitions KeySerde ValueSerde OnError Formerly"
 )
@@ -86,7 +92,43 @@ func declare(t *topology.Topology, in topology.Topic[string, string], s *topolog
 	same func(string) string, join func(string, string) string, pair func(string, string) (string, string)) {
 `
 
-// An operator takes the options that fit it. Any other option does not compile.
+// Related operators share an option type, so Build has to refuse the options that only fit the others.
+func TestBuildRefusesOptionsOfRelatedOperators(t *testing.T) {
+	type stream = topology.Stream[string, string]
+	join := func(a, b string) string { return a + b }
+	process := func(p topology.Processor[string, string]) func(*stream) {
+		p.Process = func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil }
+		return func(s *stream) { s.Process(p) }
+	}
+	expect := func(want string, source []topology.SourceOption, declare func(*stream)) {
+		t.Helper()
+		top := topology.New()
+		declare(top.From(in, source...))
+		if _, err := top.Build(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want a mistake with %q", err, want)
+		}
+	}
+
+	write := func(s *stream) { s.To(out) }
+	expect("pass them to NewTopic", []topology.SourceOption{topology.Partitions(3)}, write)
+	expect("pass them to NewTopic", []topology.SourceOption{topology.Retention(time.Hour)}, write)
+	expect("remove ValueSerde and Migrate", []topology.SourceOption{topology.ValueSerde(serde.String)}, write)
+	expect("remove ValueSerde and Migrate", []topology.SourceOption{topology.Migrate(2, strings.ToUpper)}, write)
+
+	merger := topology.Merger(join)
+	store := topology.NewKeyValueStore("n", serde.String, serde.String, merger)
+	expect("remove Merger", nil, func(s *stream) { s.ToTable("n", merger) })
+	expect("remove Merger", nil, func(s *stream) { s.GroupByKey().Cogroup(join).Aggregate("n", merger) })
+	expect("remove Merger", nil, process(topology.Processor[string, string]{Stores: []topology.ProcessorStore{store}}))
+	expect("Count needs no Merger", nil, func(s *stream) { s.GroupByKey().Count("n", merger) })
+	expect("Last needs no Merger", nil, func(s *stream) { s.GroupByKey().Last("n", merger) })
+
+	tick := func(*topology.ProcessorContext, time.Time) error { return nil }
+	every := topology.Every(time.Second, tick, topology.WallClock(0), topology.InMemory())
+	expect("Every accepts only WallClock", nil, process(topology.Processor[string, string]{Punctuations: []topology.Punctuation{every}}))
+}
+
+// An operator takes the options of its kind. Any other option does not compile.
 func TestOptionsThatDoNotFitDoNotCompile(t *testing.T) {
 	var source strings.Builder
 	source.WriteString(optionsHeader)

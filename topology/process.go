@@ -2,6 +2,7 @@ package topology
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -175,6 +176,9 @@ func (t *Topology) checkProcessor(operator string, stores []ProcessorStore, outp
 		}
 	}
 	for _, p := range punctuations {
+		if p.hasStoreOptions {
+			t.mistake(operator, "a punctuation has no store, so Every accepts only WallClock: remove its other options")
+		}
 		if d := p.timer.Interval; d < time.Millisecond || d%time.Millisecond != 0 || p.timer.F == nil {
 			t.mistake(operator, "a punctuation runs every %v: it needs a positive interval in whole milliseconds, and a non-nil function", d)
 		}
@@ -314,6 +318,8 @@ func (o *Output[K, V]) ForwardRecord(c *ProcessorContext, r *Record[K, V]) error
 // Punctuation is a function that a [Processor] runs periodically in each task. Create one with [Every].
 type Punctuation struct {
 	timer processor.Punctuation[ProcessorContext]
+	// hasStoreOptions is set if Every was given any option but WallClock.
+	hasStoreOptions bool
 }
 
 // Every runs f periodically in event time. Each task calls f after the processor's first record, and then
@@ -323,8 +329,10 @@ type Punctuation struct {
 //
 // With [WallClock], f instead runs by the wall clock, beginning one interval after the task starts. f then receives the
 // wall time up to which the task has processed its input. Intervals below 50 ms aren't guaranteed.
-func Every(interval time.Duration, f func(*ProcessorContext, time.Time) error, opts ...ClockOption) Punctuation {
-	return Punctuation{processor.Punctuation[ProcessorContext]{WallIdle: collect(opts).idle, Interval: interval, F: f}}
+func Every(interval time.Duration, f func(*ProcessorContext, time.Time) error, opts ...TimerOption) Punctuation {
+	o := collect(opts)
+	timer := processor.Punctuation[ProcessorContext]{WallIdle: o.idle, Interval: interval, F: f}
+	return Punctuation{timer: timer, hasStoreOptions: !reflect.DeepEqual(o, &options{idle: o.idle})}
 }
 
 // describe returns a description such as "stream time every 1s".

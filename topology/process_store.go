@@ -74,6 +74,7 @@ func (t *Topology) processorStoreNode(name string, kind graph.Kind, o *options, 
 	if len(o.serdes) > 0 {
 		t.mistake(name, "this store takes its serde as a constructor argument: pass it there, and remove ValueSerde")
 	}
+	t.refuseMerger(name, o)
 	t.checkSerde(name, key)
 	t.checkSerde(name, value)
 	t.checkMigrations(name, o, value)

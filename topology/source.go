@@ -20,7 +20,23 @@ func (t *Topology) From[K, V any](topic Topic[K, V], opts ...SourceOption) *Stre
 	if _, unpacks := topic.Value.(plan.Unpacker[V]); !unpacks {
 		t.decodes(topic.Name, topic.Value)
 	}
-	return from(t, &topic, collect(opts))
+	o := collect(opts)
+	s := from(t, &topic, o)
+	t.refuseTopicOptions(s.out.node, o)
+	return s
+}
+
+// refuseTopicOptions reports the options that only [Topology.FromSource] can apply, because it creates its own topic.
+//
+//go:noinline
+func (t *Topology) refuseTopicOptions(node int, o *options) {
+	name := t.graph.Nodes[node].Name
+	if o.partitions != 0 || o.retention != 0 {
+		t.mistake(name, "Partitions and Retention don't apply to From: pass them to NewTopic")
+	}
+	if len(o.serdes) > 0 || len(o.migrations) > 0 {
+		t.mistake(name, "From decodes records with the serdes that you pass to NewTopic: remove ValueSerde and Migrate")
+	}
 }
 
 // decodes notes the struct into which a topic's values are decoded, so that the app can check its fields.

@@ -113,6 +113,7 @@ func tableOf[K, V any](s flow, name string, kind graph.Kind, store state.Spec, c
 func (s flow) toTable(name string, kind graph.Kind, store state.Spec, o *options) (*operator, flow) {
 	s = s.stored(name, o)
 	s.t.refuseAnyOrder(name, o)
+	s.t.refuseMerger(name, o)
 	s.t.checkWindowsFit(name, s.node, s.key)
 	store.KeyFormat = s.key.Name()
 	store.ValueFormat = s.value.Name()

@@ -345,7 +345,7 @@ func TestARebuiltTotalContinuesWithARebuiltJoin(t *testing.T) {
 }
 
 // shopTotals adds up a number for each result of a left join whose orders have the type O.
-func shopTotals[O any](number func(O) int64, opts ...topology.AggregateOption) *topology.Topology {
+func shopTotals[O any](number func(O) int64, opts ...topology.TableOption) *topology.Topology {
 	top := topology.New()
 	top.From(topology.NewTopic("orders", serde.String, serde.JSON[O]())).
 		LeftJoin("paid", top.From(joinPayments), topology.Within(10*time.Minute), func(o O, _ string, _ bool) int64 { return number(o) }).
@@ -379,7 +379,7 @@ func TestANewFieldAndAMigratedTotalAreRolledBack(t *testing.T) {
 
 // The rollback's rebuild continues from a snapshot of the join, in which the order from minute 100 is still waiting.
 func TestATotalOfUnpaidOrdersIsRolledBack(t *testing.T) {
-	totals := func(unit int64, opts ...topology.AggregateOption) *topology.Topology {
+	totals := func(unit int64, opts ...topology.TableOption) *topology.Topology {
 		top := topology.New()
 		paidJoin{"left", 10, 10, 0}.add(top).GroupByKey().
 			Aggregate("total", func(sum int64, _ string) int64 { return sum + unit }, opts...).To(joinTotals)

@@ -275,7 +275,7 @@ type (
 // compactedPayments keeps a deploy from rebuilding an aggregate.
 var compactedPayments = topology.NewTopic("payments", serde.String, serde.JSON[payment](), topology.Compacted())
 
-func tallying[A any](add func(A) A, options ...topology.AggregateOption) *topology.Topology {
+func tallying[A any](add func(A) A, options ...topology.TableOption) *topology.Topology {
 	top := topology.New()
 	top.From(compactedPayments).GroupByKey().Aggregate("tally", func(a A, _ payment) A { return add(a) }, options...)
 	return top
@@ -349,7 +349,7 @@ func TestFailedMigration(t *testing.T) {
 
 func TestMistakesInMigrations(t *testing.T) {
 	same := func(a tally) tally { return a }
-	for want, options := range map[string][]topology.AggregateOption{
+	for want, options := range map[string][]topology.TableOption{
 		"the function passed to Migrate is nil":           {topology.Migrate[tally, tally](2, nil)},
 		"Migrate has version 1":                           {topology.Migrate(1, same)},
 		"Migrate has version 256":                         {topology.Migrate(256, same)},

@@ -36,7 +36,7 @@ type accounts struct {
 }
 
 // newAccounts returns accounts whose totals can't be recomputed from their input.
-func newAccounts(t *testing.T, report func(*topology.Topology, *totals), options ...topology.AggregateOption) *accounts {
+func newAccounts(t *testing.T, report func(*topology.Topology, *totals), options ...topology.TableOption) *accounts {
 	a := &accounts{t: t, input: compactedPayments, report: report}
 	a.start(options...)
 	a.pay("ann", 5)
@@ -44,11 +44,11 @@ func newAccounts(t *testing.T, report func(*topology.Topology, *totals), options
 	return a
 }
 
-func (a *accounts) start(options ...topology.AggregateOption) {
+func (a *accounts) start(options ...topology.TableOption) {
 	a.Driver = streamtest.New(a.t, a.program(1, options...), streamtest.Partitions(2))
 }
 
-func (a *accounts) program(unit int64, options ...topology.AggregateOption) *topology.Topology {
+func (a *accounts) program(unit int64, options ...topology.TableOption) *topology.Topology {
 	top := topology.New()
 	table := top.From(a.input).GroupByKey().Aggregate("totals", func(n int64, p payment) int64 { return n + unit*p.Amount }, options...)
 	table.To(totalsTopic)
@@ -60,7 +60,7 @@ func (a *accounts) pay(key string, amount int64) {
 	a.Input(a.input).Send(key, payment{amount}, time.Unix(1, 0))
 }
 
-func (a *accounts) deploy(unit int64, options ...topology.AggregateOption) {
+func (a *accounts) deploy(unit int64, options ...topology.TableOption) {
 	a.t.Helper()
 	if err := a.Deploy(a.program(unit, options...)); err != nil {
 		a.t.Fatal(err)
@@ -96,7 +96,7 @@ func grandTotal(_ *topology.Topology, table *totals) {
 }
 
 func TestMigrationReachesOutputsAndDerivedTables(t *testing.T) {
-	for name, option := range map[string]topology.AggregateOption{
+	for name, option := range map[string]topology.TableOption{
 		"plain": noMigration, "time-to-live": topology.TTL(time.Hour), "permanent": topology.Permanent("kept"),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -112,7 +112,7 @@ func TestMigrationReachesOutputsAndDerivedTables(t *testing.T) {
 func TestVersionReplacesAFinishedMigration(t *testing.T) {
 	a := newAccounts(t, grandTotal)
 	a.deploy(100, inCents)
-	for _, option := range []topology.AggregateOption{topology.Version(2), inCents, topology.Version(2)} {
+	for _, option := range []topology.TableOption{topology.Version(2), inCents, topology.Version(2)} {
 		a.deploy(100, option)
 		a.expect("ann:500 bob:700 report/all:1200")
 	}
@@ -212,7 +212,7 @@ func TestLazyMigrationIsCompletedOnce(t *testing.T) {
 		}
 	}
 	expectRefusal(t, a.Deploy(a.program(100, topology.Version(2))), "keep the option Migrate(2")
-	for _, option := range []topology.AggregateOption{inCents, inCents, topology.Version(2)} {
+	for _, option := range []topology.TableOption{inCents, inCents, topology.Version(2)} {
 		a.deploy(100, option)
 		a.expect("ann:5 bob:700 report/ann:5 report/bob:700")
 	}

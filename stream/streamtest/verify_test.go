@@ -55,7 +55,7 @@ func TestNewOutputMustNotChangeItsStore(t *testing.T) {
 }
 
 // joinedTotals counts the sales in total and by hour, and fails on one item. With isJoined, the totals join a second table.
-func joinedTotals(failing string, isJoined bool, ofTotal topology.AggregateOption, ofHours topology.VersionOption) *topology.Topology {
+func joinedTotals(failing string, isJoined bool, ofTotal topology.TableOption, ofHours topology.VersionOption) *topology.Topology {
 	return selling(func(top *topology.Topology, sales *soldItems) {
 		byShop := sales.FilterRecord(func(r *topology.Record[string, string]) (bool, error) {
 			if r.Value == failing {

@@ -17,7 +17,7 @@ type shopJob struct {
 
 	// These are the only extra lines that the edits need.
 	hoursVersion, reportVersion topology.VersionOption
-	totalsMigration             topology.AggregateOption
+	totalsMigration             topology.TableOption
 }
 
 // shopOrder is keyed by its number. Its producer has renamed Count to Quantity at some point.

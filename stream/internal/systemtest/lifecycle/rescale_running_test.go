@@ -95,7 +95,7 @@ func TestRescaleOfARunningApp(t *testing.T) {
 }
 
 // concatenate builds a program whose table joins each key's values, behind a repartition.
-func (r *rescaleRig) concatenate(options ...topology.AggregateOption) {
+func (r *rescaleRig) concatenate(options ...topology.TableOption) {
 	r.build(func(events, _ func() *text) *text {
 		return events().Repartition("again").GroupByKey().Reduce("all", join, options...).Stream()
 	})

@@ -104,7 +104,7 @@ func (c *cluster) keepSending() (stop func()) {
 }
 
 // numbered counts each value of a stream behind a repartition, and writes every count to the output.
-func numbered(t *topology.Topology, words *topology.Stream[string, string], options ...topology.AggregateOption) *topology.Topology {
+func numbered(t *topology.Topology, words *topology.Stream[string, string], options ...topology.TableOption) *topology.Topology {
 	next := func(count, _ string) string {
 		n, _ := strconv.Atoi(count) // 0 for the first record
 		return strconv.Itoa(n + 1)
@@ -113,7 +113,7 @@ func numbered(t *topology.Topology, words *topology.Stream[string, string], opti
 	return t
 }
 
-func numberedInput(options ...topology.AggregateOption) *topology.Topology {
+func numberedInput(options ...topology.TableOption) *topology.Topology {
 	t := topology.New()
 	return numbered(t, t.From(in), options...)
 }

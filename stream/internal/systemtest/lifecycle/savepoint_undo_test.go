@@ -26,7 +26,7 @@ func TestRestoreUndoesADeploy(t *testing.T) {
 		t := topology.New()
 		join := func(a, b string) string { return a + b }
 		grouped := t.From(in).GroupByKey()
-		options := []topology.AggregateOption{}
+		options := []topology.TableOption{}
 		if bad {
 			options = append(options, topology.Migrate(2, strings.ToUpper))
 			grouped.Count("added")

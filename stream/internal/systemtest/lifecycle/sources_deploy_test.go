@@ -52,13 +52,13 @@ func salesIn[Row any](f salesFile) *file.Source[string, Row] {
 func show[Row any](r Row) string { return fmt.Sprint(r) }
 
 // allSales concatenates all rows.
-func allSales[Row any](name string, f salesFile, opts ...topology.AggregateOption) *topology.Topology {
+func allSales[Row any](name string, f salesFile, opts ...topology.TableOption) *topology.Topology {
 	t := topology.New()
 	t.FromSource(name, salesIn[Row](f)).MapValues(show[Row]).GroupByKey().Reduce("all", concat, opts...).To(out)
 	return t
 }
 
-func lastSale[Row any](name string, f salesFile, opts ...topology.FromSourceOption) *topology.Topology {
+func lastSale[Row any](name string, f salesFile, opts ...topology.SourceOption) *topology.Topology {
 	t := topology.New()
 	t.TableFromSource(name, salesIn[Row](f), opts...).MapValues(show[Row]).To(out)
 	return t
@@ -115,7 +115,7 @@ func TestReplacingATableSourceInAJoin(t *testing.T) {
 	t.Parallel()
 	c := newSourceCluster(t)
 	sales := newSalesFile(t, "1,S")
-	joined := func(name string, sizes salesFile, opts ...topology.FromSourceOption) *topology.Topology {
+	joined := func(name string, sizes salesFile, opts ...topology.SourceOption) *topology.Topology {
 		top := topology.New()
 		for _, other := range []string{"sizes", "new-sizes"} {
 			if other != name {
@@ -147,7 +147,7 @@ func TestRemovedSourceReturnsOnlyWithItsOffsets(t *testing.T) {
 	t.Parallel()
 	c := newSourceCluster(t)
 	replacing := func(old, name string, f salesFile, version int) *topology.Topology {
-		var keep []topology.AggregateOption
+		var keep []topology.TableOption
 		for v := 2; v <= version; v++ {
 			keep = append(keep, topology.Migrate(v, func(s string) string { return s }))
 		}

@@ -182,7 +182,7 @@ func (c *cluster) want(got, want string) {
 	}
 }
 
-func copyStream(s *script, opts ...topology.FromSourceOption) *topology.Topology {
+func copyStream(s *script, opts ...topology.SourceOption) *topology.Topology {
 	t := topology.New()
 	t.FromSource("orders", s, opts...).To(out)
 	return t
@@ -197,11 +197,11 @@ func copyTable(s *script) *topology.Topology {
 func concat(a, b string) string { return a + b }
 
 // history appends each order, with its customer's name, to that customer's row.
-func history(orders, customers *script, version int, opts ...topology.FromSourceOption) *topology.Topology {
+func history(orders, customers *script, version int, opts ...topology.SourceOption) *topology.Topology {
 	t := topology.New()
 	joined := t.FromSource("orders", orders, opts...).JoinTable(t.TableFromSource("customers", customers, opts...), concat)
 	add := func(a, b string) string { return a + strings.Repeat("+", version) + b }
-	var rebuild []topology.AggregateOption
+	var rebuild []topology.TableOption
 	if version > 1 { // the table's topic is compacted, so the user has to accept its latest rows
 		rebuild = append(rebuild, topology.Version(version).FromRetained())
 	}

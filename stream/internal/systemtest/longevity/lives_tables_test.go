@@ -18,7 +18,7 @@ type watchTime struct {
 	name string
 	unit int64
 	// option is a Version or a Migrate for the users' table.
-	option topology.AggregateOption
+	option topology.TableOption
 	// isWeighted multiplies each user's time by a weight from another topic.
 	isWeighted bool
 }

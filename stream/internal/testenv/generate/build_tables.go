@@ -217,11 +217,11 @@ func (s *step) aggregate() {
 	case s.Fold == model.Last:
 		s.rows = g.Last(s.name, forTable()...)
 	case s.Fold == model.Reduce:
-		s.rows = g.Reduce(s.name, s.fold, storeOptions[topology.AggregateOption](s, opts...)...)
+		s.rows = g.Reduce(s.name, s.fold, forTable()...)
 	case s.choose(2) == 0:
-		s.rows = g.Aggregate(s.name, s.fold, storeOptions[topology.AggregateOption](s, opts...)...)
+		s.rows = g.Aggregate(s.name, s.fold, forTable()...)
 	default:
-		s.rows = g.AggregateRecord(s.name, s.foldRecord, storeOptions[topology.AggregateOption](s, opts...)...)
+		s.rows = g.AggregateRecord(s.name, s.foldRecord, forTable()...)
 	}
 }
 

@@ -31,10 +31,7 @@ func WithSources(seed uint64) Case {
 
 // fromSource builds a From with How.Source. If the step is loaded first, its result is already a table.
 func (s *step) fromSource() {
-	opts := []topology.FromSourceOption{topology.Partitions(s.PartitionsOf(s.id))}
-	for _, option := range s.sourceOptions() {
-		opts = append(opts, option)
-	}
+	opts := append(s.sourceOptions(), topology.Partitions(s.PartitionsOf(s.id)))
 	if s.LoadFirst {
 		s.rows = s.top.TableFromSource(s.name, unreadSource{}, opts...)
 	} else {
