@@ -83,15 +83,15 @@ func ExampleWallClock() {
 
 // This topology counts page views by minute, hour and day. A view that is too late for its minute still counts toward
 // its hour and day, as long as those windows are open.
-func ExampleWindowedTable_RollUp() {
+func ExampleWindowedTable_RepeatIn() {
 	views := topology.NewTopic("views", serde.String, serde.String) // by page
 
 	t := topology.New()
 	minutes := t.From(views).GroupByKey().
 		Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).
 		Count("minutes", topology.OnWindowClose())
-	hours := minutes.RollUp("hours", topology.Tumbling(time.Hour))
-	days := hours.RollUp("days", topology.Days(time.UTC).Grace(time.Hour))
+	hours := minutes.RepeatIn("hours", topology.Tumbling(time.Hour))
+	days := hours.RepeatIn("days", topology.Days(time.UTC).Grace(time.Hour))
 	days.To(topology.NewTopic("daily", serde.Calendar(serde.String), serde.Int64))
 
 	p, err := t.Build()
@@ -119,7 +119,7 @@ func ExampleWindowedTable_Top() {
 	t := topology.New()
 	minutes := t.From(views).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
 	minutes.Top("popular", 2, cmp.Compare).To(popular)
-	minutes.RollUp("hours", topology.Tumbling(time.Hour)).To(hourly)
+	minutes.RepeatIn("hours", topology.Tumbling(time.Hour)).To(hourly)
 
 	p, err := t.Build()
 	if err != nil {

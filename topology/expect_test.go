@@ -72,8 +72,8 @@ func TestWindowsLimitLateRecordsByDefault(t *testing.T) {
 		"join": {func(s *stream) {
 			s.Join("pairs", s.MapValues(strings.ToUpper), topology.Within(time.Minute), func(a, _ string) string { return a }).Expect()
 		}, byDefault},
-		"rolled up": {func(s *stream) {
-			s.GroupByKey().Window(minutes).Count("counts").RollUp("hours", topology.Tumbling(time.Hour))
+		"repeated": {func(s *stream) {
+			s.GroupByKey().Window(minutes).Count("counts").RepeatIn("hours", topology.Tumbling(time.Hour))
 		}, byDefault + ", " + byDefault},
 		"late records are read": {func(s *stream) {
 			windows := s.GroupByKey().Window(minutes)

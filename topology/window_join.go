@@ -112,7 +112,7 @@ func (t table) canJoinWindows(name string, other table) bool {
 	}
 	switch first, second := t.windows.Grace(0), other.windows.Grace(0); {
 	case first.String() != second.String():
-		top.mistake(name, "%q and %q have different windows (%v, and %v): aggregate both in the same windows, for example with RollUp",
+		top.mistake(name, "%q and %q have different windows (%v, and %v): aggregate both in the same windows, for example with RepeatIn",
 			t.out.name(), other.out.name(), t.windows.Windows, other.windows.Windows)
 	case first.kind != timeWindows:
 		top.mistake(name, "the bounds of its windows (%v) depend on each table's records, so they wouldn't match: use tumbling, hopping or calendar windows",

@@ -112,7 +112,7 @@ func TestMistakesOfWindowJoins(t *testing.T) {
 		`"b" emits updates`:      func(top *topology.Topology) { join(top, hour, hour) },
 		"have different windows": func(top *topology.Topology) { join(top, hour, topology.Hopping(time.Hour, time.Minute), final) },
 		"so they wouldn't match": func(top *topology.Topology) { join(top, topology.Session(ms), topology.Session(ms), final) },
-		"RollUp repeats only":    func(top *topology.Topology) { join(top, hour, hour, final).RollUp("days", topology.Days(time.UTC)) },
+		"RepeatIn repeats only":  func(top *topology.Topology) { join(top, hour, hour, final).RepeatIn("days", topology.Days(time.UTC)) },
 		"belongs to another topo": func(top *topology.Topology) {
 			finalCounts(top, hour).Join("both", finalCounts(topology.New(), hour), plus)
 		},

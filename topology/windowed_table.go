@@ -82,7 +82,7 @@ func (t *WindowedTable[K, V]) DropWindow[_ onUse]() *Stream[K, V] {
 //	peaks := minutes.Rewindow(topology.Tumbling(time.Hour)).Max("peaks", topology.Identity, topology.OnWindowClose())
 //
 // A record that was too late for its minute is missing from the hour as well. For hourly totals that include such
-// records, use [WindowedTable.RollUp].
+// records, use [WindowedTable.RepeatIn].
 //
 // The table must use [OnWindowClose], so that each minute is counted only once. Its windows must not overlap, or
 // straddle a boundary of the longer windows. A session is assigned by the time of its last record. The longer windows

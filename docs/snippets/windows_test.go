@@ -27,8 +27,8 @@ func minutesAndHours() *topology.Topology {
 		Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).
 		Aggregate("minutes", addCups, topology.OnWindowClose())
 
-	hours := minutes.RollUp("hours", topology.Tumbling(time.Hour))
-	days := hours.RollUp("days", topology.Days(time.UTC).Grace(time.Hour))
+	hours := minutes.RepeatIn("hours", topology.Tumbling(time.Hour))
+	days := hours.RepeatIn("days", topology.Days(time.UTC).Grace(time.Hour))
 	hours.To(hourly)
 	days.To(daily)
 

@@ -41,7 +41,7 @@ func (e *Entity[S]) Client(config stream.Config, app *stream.App) *Client[S] {
 // Close closes the client's connections. Pending requests fail; commands in flight fail with [ErrUnknownOutcome].
 func (c *Client[S]) Close() { c.conn.close() }
 
-// SendOption configures [Client.Send]. See [ID], [Expect], [Cause] and [Meta].
+// SendOption configures [Client.Send]. See [ID], [IfVersion], [Cause] and [Meta].
 type SendOption func(*Command)
 
 // ID sets the command's ID, which makes retries safe. The default is a random ID.
@@ -51,9 +51,9 @@ type SendOption func(*Command)
 // fails with [ErrIDReused]. IDs are scoped to a key, and are limited to 512 bytes.
 func ID(id string) SendOption { return func(c *Command) { c.ID = id } }
 
-// Expect makes a command fail with [ErrConflict] unless the key is at the given version. A key without events is at
+// IfVersion makes a command fail with [ErrConflict] unless the key is at the given version. A key without events is at
 // version 0.
-func Expect(version int64) SendOption { return func(c *Command) { c.Expect = &version } }
+func IfVersion(version int64) SendOption { return func(c *Command) { c.IfVersion = &version } }
 
 // Cause sets [Event.Cause] in the command's events, for example to a request ID or a user ID. The limit is 512 bytes.
 func Cause(cause string) SendOption { return func(c *Command) { c.Cause = cause } }

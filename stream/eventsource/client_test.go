@@ -141,7 +141,7 @@ func TestSendReturnsEventsOrTypedErrors(t *testing.T) {
 	entity := newAccounts(Account.Deposited)
 	c.start(entity)
 	accounts := c.client(entity, nil)
-	reply := c.send(accounts, "ann", Deposit{10}, eventsource.ID("first"), eventsource.Cause("test"), eventsource.Expect(0))
+	reply := c.send(accounts, "ann", Deposit{10}, eventsource.ID("first"), eventsource.Cause("test"), eventsource.IfVersion(0))
 	if e := reply.Events[0]; reply.Version != 1 || e.Data != (Deposited{10}) || e.Key != "ann" || e.Command != "first" || e.Cause != "test" || e.Time.IsZero() {
 		t.Errorf("the reply is %+v", reply)
 	}
@@ -159,7 +159,7 @@ func TestSendReturnsEventsOrTypedErrors(t *testing.T) {
 		want    error
 	}{
 		{"ann", Deposit{0}, eventsource.Cause(""), errAmount},
-		{"ann", Deposit{1}, eventsource.Expect(0), eventsource.ErrConflict},
+		{"ann", Deposit{1}, eventsource.IfVersion(0), eventsource.ErrConflict},
 		{"ann", Deposit{1}, eventsource.ID("first"), eventsource.ErrIDReused},
 		{"ann", Misbehave{"panic"}, eventsource.Cause(""), eventsource.ErrFailed},
 		{"ann", Deposit{1}, eventsource.ID(""), eventsource.ErrInvalid},

@@ -16,7 +16,7 @@ var (
 	// ErrUnknownOutcome means that the call ended before the reply arrived, for example because its context expired. The
 	// command may have taken effect, or may still do so. To find out, resend it with the same [ID].
 	ErrUnknownOutcome = errors.New("the outcome is unknown")
-	// ErrConflict means that the key's version differs from the version passed to [Expect].
+	// ErrConflict means that the key's version differs from the version passed to [IfVersion].
 	ErrConflict = errors.New("the key is at a different version")
 	// ErrIDReused means that the key has already received a different command with the same [ID].
 	ErrIDReused = errors.New("the id belongs to another command")

@@ -30,7 +30,7 @@ func Example() {
 			}
 		}
 
-		reply, err := client.Send(ctx, "1001", Withdraw{30}, eventsource.ID("request-17"), eventsource.Expect(1))
+		reply, err := client.Send(ctx, "1001", Withdraw{30}, eventsource.ID("request-17"), eventsource.IfVersion(1))
 		if short, ok := errors.AsType[InsufficientFunds](err); ok {
 			fmt.Println("at version", reply.Version, "the balance is", short.Balance)
 		}

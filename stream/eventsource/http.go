@@ -67,7 +67,7 @@ func ReadBody(w http.ResponseWriter, r *http.Request, value any) bool {
 //
 //   - Idempotency-Key sets the command's [ID]. The response includes the ID even if the request didn't.
 //   - The response's ETag is the key's new version.
-//   - If-Match with such an ETag acts as [Expect], and "If-None-Match: *" acts as Expect(0).
+//   - If-Match with such an ETag acts as [IfVersion], and "If-None-Match: *" acts as IfVersion(0).
 //   - traceparent, tracestate and X-Correlation-Id are copied to the [Metadata].
 func (c *Client[S]) Serve(w http.ResponseWriter, r *http.Request, command any) {
 	c.conn.serve(w, r, func(context.Context, string) (any, error) { return command, nil })
@@ -123,9 +123,9 @@ func optionsOf(h http.Header) (options []SendOption, err error) {
 	case match == "" && noneMatch == "":
 		return options, nil
 	case match == "" && noneMatch == "*":
-		return append(options, Expect(0)), nil
+		return append(options, IfVersion(0)), nil
 	case err == nil && noneMatch == "":
-		return append(options, Expect(int64(version))), nil
+		return append(options, IfVersion(int64(version))), nil
 	}
 	return nil, fmt.Errorf(`%w: use If-Match with one version, such as "3", or If-None-Match: *`, ErrInvalid)
 }

@@ -157,7 +157,7 @@ func (r *trial) died() error {
 func (r *trial) call(c bankcase.Call) bankcase.Call {
 	options := []eventsource.SendOption{eventsource.ID(c.ID)}
 	if c.Expect != nil {
-		options = append(options, eventsource.Expect(*c.Expect))
+		options = append(options, eventsource.IfVersion(*c.Expect))
 	}
 	patience := time.Second
 	for c.Began = time.Since(r.start); c.Result == bankcase.Unknown && r.ctx.Err() == nil; c.Ended = time.Since(r.start) {

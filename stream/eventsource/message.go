@@ -185,9 +185,9 @@ func digest(parts ...string) string {
 
 // Command is a record value in the [Entity.Commands] topic.
 type Command struct {
-	// ID, Cause and Expect work like the [SendOption] functions with the same names. ID is required.
+	// ID, Cause and IfVersion work like the [SendOption] functions with the same names. ID is required.
 	ID, Cause string
-	Expect    *int64
+	IfVersion *int64 `json:"Expect"` // stored commands have this name
 	// Metadata is optional. To correlate the command with an event, pass the event's Metadata.
 	Metadata Metadata
 	// Data is a value of one of the types that were added with [Entity.Command].
@@ -220,7 +220,7 @@ func (s commandSerde) Append(dst []byte, c Command) ([]byte, error) {
 func (s commandSerde) Decode(src []byte) (c Command, err error) {
 	var m message
 	err = json.Unmarshal(src, &m)
-	c = Command{ID: m.ID, Cause: m.Cause, Expect: m.Expect, Metadata: m.Metadata}
+	c = Command{ID: m.ID, Cause: m.Cause, IfVersion: m.Expect, Metadata: m.Metadata}
 	if h := s.def.handlers[route{name: m.Type}]; err == nil && h != nil && m.Kind == kindCommand {
 		c.Data, err = h.decode(m.Data)
 	}
@@ -241,7 +241,7 @@ func (d *definition) commandMessage(c Command) (m message, err error) {
 	if h == nil {
 		return m, fmt.Errorf("%T is not a command of %s: add it with Command", c.Data, d.name)
 	}
-	m = message{ID: c.ID, Cause: c.Cause, Expect: c.Expect, Metadata: c.Metadata, Type: h.name}
+	m = message{ID: c.ID, Cause: c.Cause, Expect: c.IfVersion, Metadata: c.Metadata, Type: h.name}
 	m.Data, err = marshal(c.Data)
 	return m, err
 }

@@ -89,8 +89,8 @@ func TestRetriesGetTheFirstOutcome(t *testing.T) {
 	for range 2 {
 		s.send("ann", "a", Withdraw{5})
 		s.send("ann", "b", Deposit{10})
-		s.Input(s.accounts.Commands()).Send("ann", eventsource.Command{ID: "c", Expect: new(int64(1)), Data: Withdraw{1}}, s.Now())
-		s.Input(s.accounts.Commands()).Send("ann", eventsource.Command{ID: "d", Expect: new(int64(1)), Data: Withdraw{1}}, s.Now())
+		s.Input(s.accounts.Commands()).Send("ann", eventsource.Command{ID: "c", IfVersion: new(int64(1)), Data: Withdraw{1}}, s.Now())
+		s.Input(s.accounts.Commands()).Send("ann", eventsource.Command{ID: "d", IfVersion: new(int64(1)), Data: Withdraw{1}}, s.Now())
 		s.send("ann", "b", Deposit{11})
 		s.expectReplies("0 0 rejected", "1 1", "2 1", "2 0 conflict", "0 0 id-reused")
 		s.Crash()

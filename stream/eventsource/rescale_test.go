@@ -271,7 +271,7 @@ func (h *history) record() {
 	client := h.client(h.accounts, nil)
 	version := int64(len(h.want) + 1)
 	h.forEachKey(func(key string) error {
-		reply, err := client.Send(h.ctx, key, Deposit{1}, eventsource.Expect(version-1))
+		reply, err := client.Send(h.ctx, key, Deposit{1}, eventsource.IfVersion(version-1))
 		h.positions.Store(key, reply.Position)
 		return err
 	})

@@ -272,7 +272,7 @@ func (x *bankCaller) try(c bankcase.Call, retry bool) *bankReply {
 	at := a.now()
 	if c.Command != nil {
 		var err error
-		if value, err = a.entities[c.Entity].Commands().Value.Append(nil, eventsource.Command{ID: c.ID, Expect: c.Expect, Data: c.Command}); err != nil {
+		if value, err = a.entities[c.Entity].Commands().Value.Append(nil, eventsource.Command{ID: c.ID, IfVersion: c.Expect, Data: c.Command}); err != nil {
 			a.c.Fail("I13: %v", err)
 		}
 	}

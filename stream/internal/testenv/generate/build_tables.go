@@ -26,8 +26,8 @@ type numbers[T any] struct {
 	text func() T
 	// write, if set, builds a To step that writes the numbers directly, without calling text.
 	write func(to *step)
-	// rollUp calls RollUp. It is nil for a table without windows.
-	rollUp func(name string, w topology.Windows, opts []topology.WindowOption) *numbers[T]
+	// repeatIn calls RepeatIn. It is nil for a table without windows.
+	repeatIn func(name string, w topology.Windows, opts []topology.WindowOption) *numbers[T]
 }
 
 func numbersOf[N int64 | float64](t *topology.Table[string, N]) *numbers[*table] {
@@ -43,8 +43,8 @@ func windowedNumbersOf[N int64 | float64](t *topology.WindowedTable[string, N]) 
 		write: func(to *step) {
 			write[windowedKey, N](to, t.To, t.ToSink[struct{}], keysOf(to.shapes[to.id].windows, false), decimal[N]{})
 		},
-		rollUp: func(name string, w topology.Windows, opts []topology.WindowOption) *numbers[*windowedTable] {
-			return windowedNumbersOf(t.RollUp(name, w, opts...))
+		repeatIn: func(name string, w topology.Windows, opts []topology.WindowOption) *numbers[*windowedTable] {
+			return windowedNumbersOf(t.RepeatIn(name, w, opts...))
 		},
 	}
 }
@@ -150,8 +150,8 @@ func (t *tally) take(other *tally) *tally {
 func talliesOf(t *topology.WindowedTable[string, *tally]) *numbers[*windowedTable] {
 	return &numbers[*windowedTable]{
 		text: func() *windowedTable { return t.MapValues(func(t *tally) string { return t.Sum }) },
-		rollUp: func(name string, w topology.Windows, opts []topology.WindowOption) *numbers[*windowedTable] {
-			return talliesOf(t.RollUp(name, w, opts...))
+		repeatIn: func(name string, w topology.Windows, opts []topology.WindowOption) *numbers[*windowedTable] {
+			return talliesOf(t.RepeatIn(name, w, opts...))
 		},
 	}
 }
@@ -174,8 +174,8 @@ func (s *step) chooseMerger() bool {
 }
 
 func (s *step) aggregate() {
-	if shorter, found := rolledUpFrom(s.Program, s.id); found {
-		s.rollUp(shorter)
+	if shorter, found := repeatedFrom(s.Program, s.id); found {
+		s.repeatIn(shorter)
 		return
 	}
 	var opts []any

@@ -41,7 +41,7 @@ func (c Case) added() []bool {
 		changed = false
 		for id, s := range c.Program {
 			lacks := s.How.Added || slices.ContainsFunc(s.In, func(in int) bool { return added[in] })
-			if shorter, found := rolledUpFrom(c.Program, id); found && added[shorter] {
+			if shorter, found := repeatedFrom(c.Program, id); found && added[shorter] {
 				lacks = true
 			}
 			isRead := s.Op == model.To || s.Op == model.ToTable || s.Op == model.Aggregate || s.Op == model.JoinForeign

@@ -39,8 +39,8 @@ func TestPrograms(t *testing.T) { checkSeeds(t, ForMemory, slow.Rounds[uint64](3
 
 func TestSourcePrograms(t *testing.T) { checkSeeds(t, WithSources, slow.Rounds[uint64](10, 100)) }
 
-func TestRollUpPrograms(t *testing.T) {
-	checkSeeds(t, casesWith(func(s model.Step) bool { return s.How.RollUp }), slow.Rounds[uint64](5, 30))
+func TestRepeatInPrograms(t *testing.T) {
+	checkSeeds(t, casesWith(func(s model.Step) bool { return s.How.RepeatIn }), slow.Rounds[uint64](5, 30))
 }
 
 func TestWindowJoinPrograms(t *testing.T) {

@@ -20,14 +20,14 @@ var replayableOperators = append(
 	}),
 	slices.Repeat([]model.Op{model.Aggregate, model.Aggregate, model.JoinStreams}, 6)...)
 
-// ForMemory is [New], except that some programs use RollUp, ToTopics or joins of windows, and about a third of the cases rebuild stores in the middle of their run.
+// ForMemory is [New], except that some programs use RepeatIn, ToTopics or joins of windows, and about a third of the cases rebuild stores in the middle of their run.
 func ForMemory(seed uint64) Case { return memoryGenerator(seed).finishForMemory(seed) }
 
 func mayRebuild(seed uint64) bool { return seed%3 == 0 }
 
 func memoryGenerator(seed uint64) *generator {
 	g := newGenerator(seed, mayRebuild(seed) && seed%4 != 0)
-	g.addRollUps(seed)
+	g.addRepetitions(seed)
 	g.addWindowJoins(seed)
 	g.addRoute(seed)
 	return g

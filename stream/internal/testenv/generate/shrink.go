@@ -191,7 +191,7 @@ func (c Case) fewerOptions() iter.Seq[Case] {
 		},
 		func(s *model.Step) { s.How.AnyOrder = false },
 		func(s *model.Step) { s.How.Added = false },
-		func(s *model.Step) { s.How.RollUp = false },
+		func(s *model.Step) { s.How.RepeatIn = false },
 		func(s *model.Step) {
 			s.How.Quiet = false
 			s.How.Sink = false

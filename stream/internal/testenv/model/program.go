@@ -53,7 +53,7 @@ const (
 	GroupBy    Op = "GroupBy"
 	GroupByKey Op = "GroupByKey"
 	// Aggregate reads one grouped stream, two grouped streams (Cogroup), or a windowed table (Rewindow). See also
-	// [Step.RollUp].
+	// [Step.RepeatIn].
 	Aggregate Op = "Aggregate"
 
 	ToTable          Op = "ToTable"
@@ -143,8 +143,8 @@ type How struct {
 	Quiet bool
 	// AnyOrder is set for an aggregation that opts out of order.
 	AnyOrder bool
-	// RollUp is set on steps created by [Step.RollUp].
-	RollUp bool
+	// RepeatIn is set on steps created by [Step.RepeatIn].
+	RepeatIn bool
 	// Added means that a deploy adds this step, and the steps that depend on it, while the app runs.
 	Added bool
 	// Version and Past correspond to the Version option, and History to WithHistory. They determine what a [Deploy] does.

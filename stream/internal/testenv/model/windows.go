@@ -58,15 +58,15 @@ func (n *node) windows() Windows {
 	return w
 }
 
-// RollUp returns the step that the DSL's RollUp adds to an aggregation. The new step reads the aggregation's input and not its
+// RepeatIn returns the step that the DSL's RepeatIn adds to an aggregation. The new step reads the aggregation's input and not its
 // results, so a record that is late for the shorter window still counts in a longer one that is open.
-func (s *Step) RollUp(w Windows, grace int64) Step {
+func (s *Step) RepeatIn(w Windows, grace int64) Step {
 	longer := *s
 	longer.In = slices.Clone(s.In)
 	longer.Windows = w
 	longer.Windows.OnClose = w.OnClose || s.Windows.OnClose
 	longer.Grace = max(grace, s.Grace)
-	longer.How.RollUp = true
+	longer.How.RepeatIn = true
 	return longer
 }
 

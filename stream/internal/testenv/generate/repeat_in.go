@@ -8,9 +8,9 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// addRollUps rolls up some of the aggregations in fixed windows, sometimes over several levels. It has its own random numbers, so
+// addRepetitions repeats some of the aggregations in fixed windows, sometimes over several levels. It has its own random numbers, so
 // the rest of a seed's program doesn't depend on it.
-func (g *generator) addRollUps(seed uint64) {
+func (g *generator) addRepetitions(seed uint64) {
 	random := &generator{Rand: rand.New(rand.NewPCG(seed, 71)), unit: g.unit}
 	for id := 0; id < len(g.p); id++ {
 		w := g.p[id].Windows
@@ -26,7 +26,7 @@ func (g *generator) addRollUps(seed uint64) {
 		if !random.oneIn(3) {
 			continue
 		}
-		longer := g.p[id].RollUp(w, random.span(0, 0, 4, 15))
+		longer := g.p[id].RepeatIn(w, random.span(0, 0, 4, 15))
 		extended := slices.Concat(g.p, model.Program{longer, {Op: model.To, In: []int{len(g.p)}}})
 		if shapes(extended) != nil {
 			g.p = extended
@@ -34,11 +34,11 @@ func (g *generator) addRollUps(seed uint64) {
 	}
 }
 
-// rolledUpFrom returns the step whose table step id rolls up. If the shrinker has removed or changed that step, it
-// returns false, and the aggregation is built without RollUp.
-func rolledUpFrom(p model.Program, id int) (shorter int, found bool) {
+// repeatedFrom returns the step whose aggregation step id repeats. If the shrinker has removed or changed that step, it
+// returns false, and the aggregation is built without RepeatIn.
+func repeatedFrom(p model.Program, id int) (shorter int, found bool) {
 	s := p[id]
-	if !s.How.RollUp {
+	if !s.How.RepeatIn {
 		return 0, false
 	}
 	for other, o := range slices.Backward(p[:id]) {
@@ -51,9 +51,9 @@ func rolledUpFrom(p model.Program, id int) (shorter int, found bool) {
 	return 0, false
 }
 
-// rollUp builds an aggregation with RollUp. It omits the options that RollUp inherits from the shorter windows, so
+// repeatIn builds an aggregation with RepeatIn. It omits the options that RepeatIn inherits from the shorter windows, so
 // that inheritance is tested.
-func (s *step) rollUp(shorter int) {
+func (s *step) repeatIn(shorter int) {
 	w := s.windows()
 	if s.Grace == s.Program[shorter].Grace {
 		w = w.Grace(0)
@@ -63,8 +63,8 @@ func (s *step) rollUp(shorter int) {
 		opts = append(opts, s.version())
 	}
 	if from := s.built[shorter]; from.windowedNumbers != nil {
-		s.windowedNumbers = from.windowedNumbers.rollUp(s.name, w, opts)
+		s.windowedNumbers = from.windowedNumbers.repeatIn(s.name, w, opts)
 	} else {
-		s.windowedRows = from.windowedRows.RollUp(s.name, w, opts...)
+		s.windowedRows = from.windowedRows.RepeatIn(s.name, w, opts...)
 	}
 }

@@ -2,11 +2,11 @@ package topology
 
 import "slices"
 
-// RollUp repeats this table's aggregation in longer windows. name is the name of the new store.
+// RepeatIn computes this table's aggregation again, in longer windows. name is the name of the new store.
 //
 //	minutes := hits.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
-//	hours := minutes.RollUp("hours", topology.Tumbling(time.Hour))
-//	days := hours.RollUp("days", topology.Days(time.UTC))
+//	hours := minutes.RepeatIn("hours", topology.Tumbling(time.Hour))
+//	days := hours.RepeatIn("days", topology.Days(time.UTC))
 //
 // Each level aggregates the original records, so each level decides for itself which records are late. If a hit from 12:05 arrives
 // at 12:30, "minutes" drops it and reports it as late, but it still counts in its hour and its day. Means and percentiles are right
@@ -17,15 +17,15 @@ import "slices"
 // the number of its [Version], and opts are applied on top. Choices about a single store aren't inherited: [Retention], [Formerly],
 // [Permanent], [VersionOption.FromNow] and [VersionOption.FromRetained].
 //
-// Call RollUp on the table that an aggregation or another RollUp returns, before you filter or map it.
-func (t *WindowedTable[K, V]) RollUp[_ onUse](name string, w Windows, opts ...WindowOption) *WindowedTable[K, V] {
-	return newWindowedTable[K, V](t.table.rollUp(name, w, opts))
+// Call RepeatIn on the table that an aggregation or another RepeatIn returns, before you filter or map it.
+func (t *WindowedTable[K, V]) RepeatIn[_ onUse](name string, w Windows, opts ...WindowOption) *WindowedTable[K, V] {
+	return newWindowedTable[K, V](t.table.repeatIn(name, w, opts))
 }
 
 // windowedAggregation adds an aggregation of g to the topology, and returns the resulting table. It may modify o.
 type windowedAggregation func(g *windowedFlow, name string, o *options) table
 
-// windowedOrigin records how a table with windows was aggregated, so that [WindowedTable.RollUp] can repeat the aggregation.
+// windowedOrigin records how a table with windows was aggregated, so that [WindowedTable.RepeatIn] can repeat the aggregation.
 type windowedOrigin struct {
 	add     windowedAggregation
 	input   flow
@@ -34,7 +34,7 @@ type windowedOrigin struct {
 	results int
 }
 
-// aggregate adds an aggregation that can be rolled up.
+// aggregate adds an aggregation that can be repeated in longer windows.
 func (g *windowedFlow) aggregate(name string, add windowedAggregation, o *options) table {
 	origin := windowedOrigin{add: add, input: g.out, options: *o}
 	t := add(g, name, o)
@@ -43,11 +43,11 @@ func (g *windowedFlow) aggregate(name string, add windowedAggregation, o *option
 	return t
 }
 
-func (t table) rollUp(name string, w Windows, opts []WindowOption) table {
+func (t table) repeatIn(name string, w Windows, opts []WindowOption) table {
 	top := t.out.t
 	origin := t.windows.origin
 	if origin.results != t.out.node {
-		top.mistake(name, "RollUp repeats only the aggregation, so it would skip %q: call RollUp on the aggregation's own table, "+
+		top.mistake(name, "RepeatIn repeats only the aggregation, so it would skip %q: call RepeatIn on the aggregation's own table, "+
 			"and then filter, map or suppress each level", t.out.name())
 		return t
 	}
@@ -56,7 +56,7 @@ func (t table) rollUp(name string, w Windows, opts []WindowOption) table {
 		opt.(option)(o)
 	}
 	if inherited := origin.options.version; inherited != nil && *o.version < *inherited {
-		top.mistake(name, "Version is %d, but the aggregation that RollUp repeats has version %d: raise this version too, or remove the option",
+		top.mistake(name, "Version is %d, but the aggregation that RepeatIn repeats has version %d: raise this version too, or remove the option",
 			*o.version, *inherited)
 	}
 	if w.complaint() == "" { // otherwise the aggregation reports the mistake

@@ -22,15 +22,15 @@ func levelTopic(level string) topology.Topic[topology.WindowedKey[string], int64
 	return topology.NewTopic(level, serde.Windowed(serde.String, levelSizes[level]), serde.Int64)
 }
 
-func TestRollUpCountsLateRecordsInOpenWindows(t *testing.T) {
+func TestRepeatInCountsLateRecordsInOpenWindows(t *testing.T) {
 	const grace = 10 * time.Minute
 	top := topology.New()
 	byPage := top.From(in).GroupBy("by-page", topology.Identity)
 	minutes := byPage.Window(topology.Tumbling(time.Minute).Grace(grace)).Count("minutes", topology.OnWindowClose())
-	hours := minutes.RollUp("hours", topology.Tumbling(time.Hour))
+	hours := minutes.RepeatIn("hours", topology.Tumbling(time.Hour))
 	minutes.To(levelTopic("minutes"))
 	hours.To(levelTopic("hours"))
-	hours.RollUp("days", topology.Tumbling(24*time.Hour)).To(levelTopic("days"))
+	hours.RepeatIn("days", topology.Tumbling(24*time.Hour)).To(levelTopic("days"))
 
 	d := streamtest.New(t, top, streamtest.Partitions(3))
 	random := rand.New(rand.NewPCG(1, 2))
@@ -79,7 +79,7 @@ func TestRollUpCountsLateRecordsInOpenWindows(t *testing.T) {
 }
 
 // Each deploy happens in the middle of an hour, after one record has missed its minute and while another minute is open.
-func TestDeployOfRollUp(t *testing.T) {
+func TestDeployOfRepeatIn(t *testing.T) {
 	type table = topology.WindowedTable[string, int64]
 	hour := topology.Tumbling(time.Hour)
 	// Each record adds weight, which is also the minutes' version.
@@ -93,7 +93,7 @@ func TestDeployOfRollUp(t *testing.T) {
 		}
 		return top
 	}
-	rollUp := func(minutes *table) *table { return minutes.RollUp("hours", hour) }
+	repeatIn := func(minutes *table) *table { return minutes.RepeatIn("hours", hour) }
 	rewindow := func(minutes *table) *table {
 		return minutes.Rewindow(hour).Sum("hours", topology.Identity, topology.OnWindowClose())
 	}
@@ -101,10 +101,10 @@ func TestDeployOfRollUp(t *testing.T) {
 		before, after *topology.Topology
 		want          int64
 	}{
-		"added":             {program(1, nil), program(1, rollUp), 4},
-		"replaces Rewindow": {program(1, rewindow), program(2, rollUp), 8},
-		"back to Rewindow":  {program(2, rollUp), program(1, rewindow), 3},
-		"inherits version":  {program(1, rollUp), program(2, rollUp), 8},
+		"added":             {program(1, nil), program(1, repeatIn), 4},
+		"replaces Rewindow": {program(1, rewindow), program(2, repeatIn), 8},
+		"back to Rewindow":  {program(2, repeatIn), program(1, rewindow), 3},
+		"inherits version":  {program(1, repeatIn), program(2, repeatIn), 8},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := streamtest.New(t, c.before)
@@ -114,7 +114,7 @@ func TestDeployOfRollUp(t *testing.T) {
 				}
 			}
 			send(1, 30, 5)
-			if name == "replaces Rewindow" && d.Deploy(program(1, rollUp)) == nil {
+			if name == "replaces Rewindow" && d.Deploy(program(1, repeatIn)) == nil {
 				t.Fatal("the deploy has kept the hours, which lack the open minute")
 			}
 			if err := d.Deploy(c.after); err != nil {
@@ -128,15 +128,15 @@ func TestDeployOfRollUp(t *testing.T) {
 	}
 }
 
-func TestMistakesOfRollUp(t *testing.T) {
+func TestMistakesOfRepeatIn(t *testing.T) {
 	type table = topology.WindowedTable[string, int64]
 	day := topology.Days(time.UTC)
 	positive := func(n int64) bool { return n > 0 }
 	for want, declare := range map[string]func(*table){
-		"the aggregation's own table": func(minutes *table) { minutes.Filter(positive).RollUp("days", day) },
-		"raise this version too":      func(minutes *table) { minutes.RollUp("days", day, topology.Version(2)) },
-		"not negative":                func(minutes *table) { minutes.RollUp("days", day.Grace(-time.Second)) },
-		"":                            func(minutes *table) { minutes.RollUp("days", day, topology.Version(3)).Filter(positive) },
+		"the aggregation's own table": func(minutes *table) { minutes.Filter(positive).RepeatIn("days", day) },
+		"raise this version too":      func(minutes *table) { minutes.RepeatIn("days", day, topology.Version(2)) },
+		"not negative":                func(minutes *table) { minutes.RepeatIn("days", day.Grace(-time.Second)) },
+		"":                            func(minutes *table) { minutes.RepeatIn("days", day, topology.Version(3)).Filter(positive) },
 	} {
 		top := topology.New()
 		declare(top.From(in).GroupByKey().Window(topology.Tumbling(time.Minute)).
