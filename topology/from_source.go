@@ -73,6 +73,7 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 		feed.Types = append(stores.ValueTypes("values", stored.value), stores.KeyType("keys", stored.key))
 	}
 	o.name = o.nameOr(t, feed.Name+".source")
+	origins := takeCopiedOrigins(src, o)
 	s := from(t, &topic, o)
 	reader := t.graph.Nodes[s.out.node]
 	code := t.code[reader.ID].Topic
@@ -89,6 +90,7 @@ func fromSource[K, V any](t *Topology, feed plan.Feed, src source.Source[K, V], 
 	feed.Read = func(ctx context.Context, from []byte, out source.Output[[]byte, []byte]) error {
 		return src.Read(ctx, from, &encodingOutput[K, V]{
 			Output: out, topic: topic, reader: code, isTable: feed.Table, nullValue: run.NullCheck[V](), buffer: []byte{}, eventTime: eventTime,
+			origins: origins,
 		})
 	}
 	t.addFeed(feed, reader, o)
@@ -193,6 +195,7 @@ type encodingOutput[K, V any] struct {
 	nullValue run.Nulls[V]
 	buffer    []byte // never nil, because nil stands for null
 	eventTime func(any, time.Time) (time.Time, bool)
+	origins   copiedOrigins
 }
 
 func (o *encodingOutput[K, V]) Host() source.Host {
@@ -236,7 +239,7 @@ func (o *encodingOutput[K, V]) encode(r source.Record[K, V], scratch *[]byte) (e
 	encoded.Time = r.Time
 	encoded.Snapshot = r.Snapshot
 	encoded.Partition = r.Partition
-	encoded.Headers = r.Headers
+	encoded.Headers = o.origins.headers(r.Headers, r.Origin)
 	if !r.Time.IsZero() {
 		if _, err := run.TimestampOf(r.Time); err != nil {
 			return encoded, err

@@ -57,7 +57,7 @@ func encodeRecords(in *Inlet, appendValue func([]byte, AnyField) ([]byte, error)
 			out.Headers = ids.Without(envelope.Headers)
 		}
 		if isOutput && len(out.Headers) > 0 {
-			out.Headers = withoutOrigin(out.Headers)
+			out.Headers = WithoutOrigin(out.Headers)
 		}
 		if in.I.Trace != nil {
 			out.Headers = in.I.Traced(out.Headers)

@@ -77,6 +77,41 @@ func (l *latest) get() map[string]string {
 	return maps.Clone(l.values)
 }
 
+// The source skips the first record, so offsets in its own topic differ from the original ones. Its first run doesn't ask for origins.
+func TestOriginNamesTheOriginalRecord(t *testing.T) {
+	t.Parallel()
+	company, own := startCluster(t), startCluster(t)
+	u := company.create(t, 2)
+	write := func(minute int, partition int32, key string) {
+		r := at(minute, partition, key, "value")
+		r.Headers = []kgo.RecordHeader{{Key: "leat.origin", Value: []byte("a forged origin")}, {Key: "tag", Value: []byte("!")}}
+		u.write(r)
+	}
+	read := func(options ...topology.SourceOption) map[string]string {
+		top := topology.New()
+		origins := collect(top.FromSource("in", u.source().Since(morning.Add(time.Minute)), options...).Repartition("by-key").
+			MapValuesRecord(func(r *topology.Record[string, string]) (string, error) {
+				if origin, ok := r.Origin(); ok {
+					return origin.String(), nil
+				}
+				return "none", nil
+			}))
+		runToEnd(t, top, configFor("origins", own))
+		return origins.get()
+	}
+
+	write(0, 1, "skipped")
+	write(1, 1, "a")
+	if got := read(); got["a"] != "none!" {
+		t.Errorf("got %v without KeepOrigin, want no origin", got)
+	}
+	write(2, 1, "b")
+	write(2, 0, "c")
+	if got, want := read(topology.KeepOrigin()), map[string]string{"b": u.name + "/1@2!", "c": u.name + "/0@0!"}; !maps.Equal(got, want) {
+		t.Errorf("got the origins %v, want %v", got, want)
+	}
+}
+
 // TestBacklogGivesTheSameWindows reads partitions that each cover the same hours, have some late records, and don't follow
 // Kafka's partitioner. The event times are in the values, and the timestamps say nothing about them.
 func TestBacklogGivesTheSameWindows(t *testing.T) {

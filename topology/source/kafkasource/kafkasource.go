@@ -15,6 +15,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/internal/sealed"
+	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/source"
 )
@@ -29,20 +31,28 @@ type Source[K, V any] struct {
 	since   time.Time
 	// idleWait is how long a fetch waits for new records.
 	idleWait time.Duration
+	sealedPosition
 }
+
+// sealedPosition tells package topology that the records' origins are on the other cluster.
+type sealedPosition = sealed.Value[run.OriginalPosition]
 
 // Topic returns a source that reads a topic's committed records, beginning with the oldest. bootstrap is a comma-separated
 // list of HOST:PORT addresses. Use the options for TLS and SASL, as in kgo.DialTLS() and kgo.SASL(...). Build refuses
 // consumer and group options. Serdes that need a Schema Registry use the app's.
 //
 // A stream keeps each record's partition, key, headers and timestamp. A table keeps keys and timestamps, and its first
-// snapshot is everything that the topic holds when the source starts.
+// snapshot is everything that the topic holds when the source starts. With topology.KeepOrigin, a stream's records also
+// keep their original topic, partition and offset.
 //
 // The cluster must be reachable when the app first starts with a new stream source. Later outages are retried. The source
 // stops with [source.ErrCannotResume] if unread records were deleted, or if the topic or the cluster is no longer the same.
 func Topic[K, V any](bootstrap, topic string, keys serde.Serde[K], values serde.Serde[V], options ...kgo.Opt) *Source[K, V] {
 	brokers := strings.Fields(strings.ReplaceAll(bootstrap, ",", " "))
-	return &Source[K, V]{brokers: brokers, topic: topic, keys: keys, values: values, options: options, idleWait: 200 * time.Millisecond}
+	return &Source[K, V]{
+		brokers: brokers, topic: topic, keys: keys, values: values, options: options, idleWait: 200 * time.Millisecond,
+		sealedPosition: sealed.New[run.OriginalPosition](positionOf),
+	}
 }
 
 // Since returns a source that begins each partition at its first record with a timestamp of t or later. It only matters

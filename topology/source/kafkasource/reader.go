@@ -212,6 +212,12 @@ type origin kgo.Record
 
 func (o *origin) String() string { return fmt.Sprintf("%s/%d@%d", o.Topic, o.Partition, o.Offset) }
 
+// positionOf implements [run.OriginalPosition].
+func positionOf(given fmt.Stringer) (topic string, partition int32, offset int64) {
+	o := given.(*origin)
+	return o.Topic, o.Partition, o.Offset
+}
+
 func (r *reader[K, V]) checkpoint() error {
 	r.position.Next = r.position.Next[:0]
 	for _, p := range r.partitions {
