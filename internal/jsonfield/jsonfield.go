@@ -61,6 +61,21 @@ func (f Field) Ignored() bool {
 	return f.Excluded || !reachable
 }
 
+// HasUnexportedData reports whether t is a struct with data that the encoding can reach only through a marshal method.
+func HasUnexportedData(t reflect.Type) bool {
+	if t.Kind() != reflect.Struct {
+		return false
+	}
+	for declared := range t.Fields() {
+		f := Parse(declared, "json")
+		isPadding := declared.Name == "_" || declared.Type.Size() == 0
+		if f.Ignored() && !f.Excluded && !isPadding {
+			return true
+		}
+	}
+	return false
+}
+
 // Promotes reports whether the field is an embedded struct whose fields are encoded as fields of the outer struct.
 func (f Field) Promotes() bool { return f.Embedded != nil && !f.Named }
 

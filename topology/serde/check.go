@@ -72,6 +72,10 @@ func (c *jsonCheck) lose(format string, arguments ...any) {
 func implements[I any](t reflect.Type) bool { return t.Implements(reflect.TypeFor[I]()) }
 
 func marshals(t reflect.Type) bool {
+	return hasMarshalMethod(t) || implements[encoding.TextAppender](t)
+}
+
+func hasMarshalMethod(t reflect.Type) bool {
 	return implements[json.Marshaler](t) || implements[jsonv2.MarshalerTo](t) || implements[encoding.TextMarshaler](t)
 }
 
@@ -139,7 +143,7 @@ func (c *jsonCheck) key(path string, t reflect.Type) {
 
 func isJSONKey(t reflect.Type) bool {
 	zero := reflect.Zero(t)
-	writes := implements[encoding.TextMarshaler](t)
+	writes := implements[encoding.TextMarshaler](t) || implements[encoding.TextAppender](t)
 	reads := implements[encoding.TextUnmarshaler](reflect.PointerTo(t))
 	isInteger := zero.CanInt() || zero.CanUint()
 	return t.Kind() == reflect.String || (writes == reads && (writes || isInteger))
@@ -148,7 +152,9 @@ func isJSONKey(t reflect.Type) bool {
 // methods checks a type's marshal and unmarshal methods, and reports whether it has both.
 func (c *jsonCheck) methods(path string, t reflect.Type, addressable bool) bool {
 	writes, reads := marshals(reflect.PointerTo(t)), unmarshals(reflect.PointerTo(t))
-	if writes != reads && c.exact {
+	// Existing stores hold such a type as its plain type, so For uses AppendText only where the plain type would lose data.
+	needlesslyAppends := writes && !hasMarshalMethod(reflect.PointerTo(t)) && !jsonfield.HasUnexportedData(t)
+	if (writes != reads || needlesslyAppends) && c.exact {
 		c.substitutes[t] = plainType(t)
 		c.ownForm = true
 		return false

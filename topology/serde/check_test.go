@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/big"
 	"net/netip"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -83,5 +84,48 @@ func TestJSONCallsMethodsOfPointers(t *testing.T) {
 	}
 	if text, err := serde.JSON[map[string]big.Int]().Append(nil, map[string]big.Int{"a": *big.NewInt(7)}); err == nil {
 		t.Errorf("a number in a map is encoded as %s", text)
+	}
+}
+
+// These types have AppendText instead of MarshalText. A rank can't decode its text.
+type (
+	rank   int
+	seat   int
+	ticket struct{ number int }
+)
+
+func (r rank) AppendText(b []byte) ([]byte, error)   { return fmt.Appendf(b, "#%d", r), nil }
+func (s seat) AppendText(b []byte) ([]byte, error)   { return fmt.Appendf(b, "#%d", s), nil }
+func (t ticket) AppendText(b []byte) ([]byte, error) { return fmt.Appendf(b, "#%d", t.number), nil }
+
+func (s *seat) UnmarshalText(text []byte) error {
+	_, err := fmt.Sscanf(string(text), "#%d", (*int)(s))
+	return err
+}
+
+func (t *ticket) UnmarshalText(text []byte) error { return (*seat)(&t.number).UnmarshalText(text) }
+
+func TestAppendTextIsAMarshalMethod(t *testing.T) {
+	if serde.Check(serde.JSON[[]rank]()) == nil || serde.Check(serde.For[map[rank]int]()) == nil {
+		t.Error("Check accepts a type that can't decode its own text")
+	}
+	expectStored(t, serde.For[[]rank](), []rank{7}, `[7]`)
+	expectStored(t, serde.For[[]seat](), []seat{7}, `[7]`) // as in the stores of Leat 0.2
+	expectStored(t, serde.JSON[[]seat](), []seat{7}, `["#7"]`)
+	expectStored(t, serde.For[[]ticket](), []ticket{{7}}, `["#7"]`)
+	expectStored(t, serde.For[map[ticket]int](), map[ticket]int{{7}: 1}, `{"#7":1}`)
+}
+
+func expectStored[T any](t *testing.T, s serde.Serde[T], value T, want string) {
+	t.Helper()
+	if err := serde.Check(s); err != nil {
+		t.Errorf("%s: %v", s.Name(), err)
+	}
+	text, err := s.Append(nil, value)
+	if err != nil || string(text) != want {
+		t.Errorf("%s writes %s, %v, want %s", s.Name(), text, err, want)
+	}
+	if got, err := s.Decode(text); err != nil || !reflect.DeepEqual(got, value) {
+		t.Errorf("%s reads %v, %v, want %v", s.Name(), got, err, value)
 	}
 }

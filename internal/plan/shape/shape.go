@@ -108,8 +108,10 @@ func (d *describer) describe(t reflect.Type) string {
 
 func (d *describer) encodesItself(t reflect.Type) bool {
 	if d.format == "json" {
+		// Stores hold any other type with only AppendText as its fields, and existing manifests describe it that way.
+		needsAppendText := reflection.Implements[encoding.TextAppender](t) && jsonfield.HasUnexportedData(t)
 		return reflection.Implements[json.Marshaler](t) || reflection.Implements[json.MarshalerTo](t) ||
-			reflection.Implements[encoding.TextMarshaler](t)
+			reflection.Implements[encoding.TextMarshaler](t) || needsAppendText
 	}
 	return t.Kind() == reflect.Struct &&
 		(reflection.Implements[encoding.BinaryMarshaler](t) || reflection.Implements[encoding.TextMarshaler](t))
@@ -142,7 +144,8 @@ func (d *describer) structure(t reflect.Type) string {
 		return fmt.Sprintf("[%d]%s", t.Len(), d.describe(t.Elem()))
 	case reflect.Map:
 		key := basic(t.Key())
-		if key != "string" && reflection.Implements[encoding.TextMarshaler](t.Key()) {
+		writesText := reflection.Implements[encoding.TextMarshaler](t.Key()) || reflection.Implements[encoding.TextAppender](t.Key())
+		if key != "string" && writesText {
 			key = "text"
 		}
 		return "map[" + key + "]" + d.describe(t.Elem())

@@ -38,11 +38,18 @@ type (
 	money      struct{ Cents int }
 	otherMoney struct{ Euros int }
 	level      int
+	rank       int
+	ticket     struct{ number int }
+	voucher    struct{ number int }
 )
 
 func (money) MarshalJSON() ([]byte, error)       { return nil, nil }
 func (*otherMoney) MarshalJSON() ([]byte, error) { return nil, nil }
 func (level) MarshalText() ([]byte, error)       { return nil, nil }
+
+func (rank) AppendText(b []byte) ([]byte, error)      { return b, nil }
+func (t ticket) AppendText(b []byte) ([]byte, error)  { return append(b, byte(t.number)), nil }
+func (v voucher) AppendText(b []byte) ([]byte, error) { return append(b, byte(v.number)), nil }
 
 // changes compares two types. The old shape passes through JSON, as in a manifest. Changes that misread values begin with "!".
 func changes(t *testing.T, serde string, old, new any, renamed bool) string {
@@ -143,6 +150,9 @@ func TestTypesThatEncodeThemselves(t *testing.T) {
 		change{0, level(0), "!the type changed from int64 to custom int64"},
 		change{map[int]int{}, map[level]int{}, "!the type changed from map[int64]int64 to map[text]int64"},
 		change{struct{ T time.Time }{}, struct{ T *time.Time }{}, ""},
+		change{ticket{}, voucher{}, "!the type changed from custom shape_test.ticket to custom shape_test.voucher"},
+		change{map[int]int{}, map[rank]int{}, "!the type changed from map[int64]int64 to map[text]int64"},
+		change{0, rank(0), ""}, // as Leat 0.2 described it
 	)
 	if got := changes(t, "json(T)", time.Time{}, big.Int{}, true); got != "" {
 		t.Errorf("a copy of a type under another name: %s", got)

@@ -101,7 +101,7 @@ func correctJSONTypes(t reflect.Type, corrected map[reflect.Type]*infer.Schema, 
 		corrected[t] = &infer.Schema{Type: "number"}
 	case pointer.Implements(reflect.TypeFor[json.Marshaler]()):
 		corrected[t] = &infer.Schema{Types: []string{"null", "boolean", "number", "string", "array", "object"}}
-	case pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()):
+	case pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()), pointer.Implements(reflect.TypeFor[encoding.TextAppender]()):
 		corrected[t] = &infer.Schema{Type: "string"}
 	case t.Kind() == reflect.Slice && t.Elem() == reflect.TypeFor[byte](): // bytes are written as a base64 string
 		corrected[t] = &infer.Schema{Types: []string{"null", "string"}}
