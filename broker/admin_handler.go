@@ -67,10 +67,5 @@ func (b *Broker) acceptGuest(conn net.Conn, principal string, client net.Addr) b
 	if !b.ready.Load() || (principal == login.Anonymous && b.listeners[0].policy.Required()) {
 		return false
 	}
-	select {
-	case b.local.accept <- callerConn{conn, adminCaller{principal, client}}:
-		return true
-	case <-b.local.closed:
-		return false
-	}
+	return b.local.Offer(context.Background(), callerConn{conn, adminCaller{principal, client}}) == nil
 }

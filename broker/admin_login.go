@@ -96,7 +96,7 @@ func requireLogin(p *login.Policy, next http.Handler) http.Handler {
 // dialAs opens an in-memory connection to this broker that has the caller's permissions. Responses advertise the
 // first listener's addresses. dialAs blocks until the broker is ready.
 func (b *Broker) dialAs(ctx context.Context, caller adminCaller) (net.Conn, error) {
-	return b.local.dial(ctx, "memory", func(c net.Conn) net.Conn { return callerConn{c, caller} })
+	return b.local.DialWrapped(ctx, "memory", func(c net.Conn) net.Conn { return callerConn{c, caller} })
 }
 
 // callerConn is the broker's end of a connection opened by dialAs.

@@ -2,15 +2,12 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/backup"
-	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/security/printable"
 )
@@ -82,28 +79,8 @@ func openTarget(ctx context.Context, setting, location string) (target, error) {
 	return target{url: url, bucket: opened}, nil
 }
 
-// InitBackup begins a new backup at an unused location, as `leat backup init` does. The cluster with the given ID will
-// write to it once [BackupSettings.URL] names it. Only a cluster that has had a backup before needs this, because it
-// would otherwise take the empty location for a failed mount, and wait.
-func InitBackup(ctx context.Context, location, cluster string) error {
-	if location == "" || cluster == "" {
-		return errors.New("a new backup needs a URL and a cluster ID: restart the nodes with the new backup.url, and `leat cluster brokers` will show the command")
-	}
-	to, err := openTarget(ctx, "backup.url", location)
-	if err != nil {
-		return err
-	}
-	err = backup.Begin(to.store(ctx), cluster)
-	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s already holds a backup: choose an unused prefix", to.url)
-	}
-	return err
-}
-
 // store returns the target's bucket, for requests that end with ctx.
-func (t target) store(ctx context.Context) backup.Store {
-	return backup.Store{Bucket: t.bucket, Context: ctx, Runtime: scheduling.Real(ctx, func(f func()) { go f() })}
-}
+func (t target) store(ctx context.Context) backup.Store { return backup.NewStore(ctx, t.bucket) }
 
 // openBackups opens the buckets that the settings name. It also finds out whether they hold the same backup.
 func (b *Broker) openBackups(ctx context.Context) (err error) {

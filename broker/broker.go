@@ -19,7 +19,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"path"
 	"sync"
 	"sync/atomic"
 
@@ -27,12 +26,14 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/access/audit"
 	"github.com/leatlog/leat/broker/internal/access/limit"
+	"github.com/leatlog/leat/broker/internal/cluster/datadir"
 	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/net/peer"
+	"github.com/leatlog/leat/internal/kafka/memnet"
 	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/wake"
@@ -48,7 +49,7 @@ type Broker struct {
 	limitsKnown atomic.Bool                   // whether limits includes the changes in the metadata
 
 	listeners []*clientListener
-	local     *MemoryListener // accepts the in-memory connections of admin port users
+	local     *memnet.Listener // accepts the in-memory connections of admin port users
 	logins    logins
 	metrics   *metrics
 	audit     *audit.Log
@@ -122,7 +123,7 @@ func startOnce(ctx context.Context, cfg Config) (*Broker, error) {
 	b.limits.Store(&b.cfg.tuning.Limits)
 	b.metrics = newMetrics(b)
 	b.logins = newLogins(cfg.tuning.Login, b.metrics.registry)
-	b.local = NewMemoryListener("local:0")
+	b.local = memnet.Listen("local:0")
 	if err := b.start(ctx); err != nil {
 		_ = b.Close() // report the startup error instead
 		if cfg.Listener != nil {
@@ -269,5 +270,4 @@ func (b *Broker) serving() error {
 	return nil
 }
 
-// quorumDir returns the metadata log's directory, which sits alongside the partition directories.
-func (c *Config) quorumDir() string { return path.Join(c.DataDir, "quorum") }
+func (c *Config) quorumDir() string { return datadir.Quorum(c.DataDir) }

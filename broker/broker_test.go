@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"github.com/leatlog/leat/broker/internal/cluster/datadir"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/sealed"
@@ -88,7 +89,7 @@ func TestLifecycle(t *testing.T) {
 func TestDirectoryOfAnotherFormatIsRefused(t *testing.T) {
 	c := testConfig()
 	disk := sealed.Open(&c).Disk
-	if err := errors.Join(disk.MkdirAll("data"), vfs.ReplaceFile(disk, "data", identityFile, []byte("version=1\nnode.id=1\n"))); err != nil {
+	if err := errors.Join(disk.MkdirAll("data"), vfs.ReplaceFile(disk, "data", datadir.IdentityFile, []byte("version=1\nnode.id=1\n"))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Start(context.Background(), c); err == nil || !strings.Contains(err.Error(), "another version of Leat wrote the directory") {
@@ -180,37 +181,4 @@ func TestFailedDisk(t *testing.T) {
 		t.Errorf("/healthz: %d %s", status, body)
 	}
 	_ = b.Close() // may return an error, but must not hang
-}
-
-func TestMemoryListener(t *testing.T) {
-	defer goleak.VerifyNone(t)
-	l := NewMemoryListener("broker.test:9092")
-	accepted := make(chan net.Conn)
-	go func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				close(accepted)
-				return
-			}
-			accepted <- c
-		}
-	}()
-	client, err := l.Dial(context.Background(), "tcp", "ignored:1")
-	if err != nil {
-		t.Fatal(err)
-	}
-	served := <-accepted
-	go func() { _, _ = client.Write([]byte("hello")) }()
-	buffer := make([]byte, 5)
-	if _, err := io.ReadFull(served, buffer); err != nil || string(buffer) != "hello" {
-		t.Errorf("%q, %v", buffer, err)
-	}
-	client.Close()
-	served.Close()
-	l.Close()
-	<-accepted
-	if _, err := l.Dial(context.Background(), "tcp", ""); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("dial after close: %v", err)
-	}
 }

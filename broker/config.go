@@ -77,8 +77,8 @@ type Config struct {
 	// Advertise is the address that clients are told to connect to. It defaults to Listen, and is required if the broker
 	// listens on all interfaces.
 	Advertise string // advertised.listeners
-	// Listener, if set, is used instead of the first address in Listen. It doesn't have to be a TCP listener (see
-	// [MemoryListener]). The broker closes it on shutdown.
+	// Listener, if set, is used instead of the first address in Listen. It doesn't have to be a TCP listener.
+	// The broker closes it on shutdown.
 	Listener net.Listener
 	// Admin is the HOST:PORT that serves /healthz, /readyz and /metrics. By default, they aren't served.
 	Admin string // admin.listener

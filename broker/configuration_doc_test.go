@@ -50,8 +50,8 @@ You can change some settings at run time: see [run brokers](../operations/broker
 | name | default | allowed | description |
 |---|---|---|---|
 `)
-	for _, s := range Settings() {
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, cell(s.Default), s.Allowed, s.Description)
+	for _, s := range new(Config).settings() {
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.name, cell(s.defaultText()), s.allowed(), s.doc)
 	}
 	b.WriteString(`
 ## Topics

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/leatlog/leat/broker/internal/cluster/datadir"
 	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/net/gossip"
@@ -29,11 +30,11 @@ func (c *Config) mayHaveForgottenItsCluster() bool {
 
 // startMembership finds the other nodes, and returns when this node knows its cluster and its id.
 func (b *Broker) startMembership(ctx context.Context) error {
-	identity, err := readIdentity(b.disk, b.cfg.DataDir)
+	identity, err := datadir.ReadIdentity(b.disk, b.cfg.DataDir)
 	if err != nil {
 		return err
 	}
-	if err := identity.admit(&b.cfg); err != nil {
+	if err := checkNodeID(identity, &b.cfg); err != nil {
 		return err
 	}
 	b.book, err = node.OpenAddressBook(b.disk, b.cfg.DataDir, b.logger)
@@ -46,7 +47,7 @@ func (b *Broker) startMembership(ctx context.Context) error {
 	if err := b.bindInternal(); err != nil {
 		return err
 	}
-	isNew := identity.cluster == ""
+	isNew := identity.Cluster == ""
 	var origin originFunc
 	if isNew {
 		if origin, err = b.planOrigin(ctx); err != nil {
@@ -72,10 +73,10 @@ func (b *Broker) startMembership(ctx context.Context) error {
 			return err
 		}
 	}
-	return identity.keep(b.disk, b.cfg.DataDir, outcome)
+	return keepIdentity(identity, b.disk, b.cfg.DataDir, outcome)
 }
 
-func (b *Broker) openMembership(identity identity, origin originFunc, known func()) error {
+func (b *Broker) openMembership(identity datadir.Identity, origin originFunc, known func()) error {
 	controls := slices.Contains(b.cfg.Roles, ControllerRole)
 	cfg := node.MembershipConfig{Runtime: b.runtime(), Random: rand.Reader, Logger: b.logger, Book: b.book, Known: known, Fatal: b.fail,
 		Voter: b.cfg.tuning.AutoJoin && controls,
@@ -85,15 +86,15 @@ func (b *Broker) openMembership(identity identity, origin originFunc, known func
 	}
 	self := quorum.Candidate{Node: b.cfg.NodeID, Controller: controls, Expect: b.cfg.BootstrapExpect, Address: b.cfg.Gossip,
 		Broker: cfg.Meta.Broker, Rack: b.cfg.Rack}
-	if identity.node > 0 {
-		self.Node = identity.node
+	if identity.Node > 0 {
+		self.Node = identity.Node
 	}
 	if self.Node == 0 {
 		self.Node = -1
 	}
 	// A node that was in a cluster must not form another one.
 	onlyJoins := len(b.cfg.Join) > 0 && b.cfg.BootstrapExpect == 1
-	if onlyJoins || !controls || identity.cluster != "" {
+	if onlyJoins || !controls || identity.Cluster != "" {
 		self.Expect = 0
 	}
 	if b.cfg.mayHaveForgottenItsCluster() {
@@ -107,7 +108,7 @@ func (b *Broker) openMembership(identity identity, origin originFunc, known func
 	}
 	if !b.cfg.clustered() && b.membership.Outcome() == nil {
 		return fmt.Errorf("%w: data directory %s belongs to cluster %s, but its quorum directory %s is missing: restore it or join the cluster again",
-			ErrConfig, b.cfg.DataDir, identity.cluster, b.cfg.quorumDir())
+			ErrConfig, b.cfg.DataDir, identity.Cluster, b.cfg.quorumDir())
 	}
 	return nil
 }

@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/leatlog/leat/broker/internal/cluster/datadir"
 	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/broker/internal/net/peer"
 )
-
-// outdatedSuffix is appended to the name of the quorum directory when a node rejoins as a new member.
-const outdatedSuffix = ".outdated"
 
 const (
 	// greetingInterval is how often to look for nodes that haven't seen this data directory's latest history.
@@ -56,7 +54,7 @@ func (b *Broker) rejoinIfOutdated() error {
 	if err := b.book.Keep(func(p *node.AddressPage) { p.BrokerEpoch = nil }); err != nil {
 		return err
 	}
-	aside := dir + outdatedSuffix
+	aside := dir + datadir.OutdatedSuffix
 	if err := disk.RemoveAll(aside); err != nil {
 		return err
 	}

@@ -179,21 +179,15 @@ func (c *Config) backupSettings() []setting {
 	}
 }
 
-// Setting describes a setting that [Config.Set] accepts.
-type Setting struct {
-	Name        string
-	Description string
-	Default     string // "" if there is none
-	Allowed     string // describes the allowed values; "" if there is no restriction
-}
-
-// Settings describes the broker's settings, except for the topic defaults.
-func Settings() []Setting {
-	var list []Setting
+// DescribeSetting returns the description and the default of a setting that [Config.Set] takes, for example for a flag's
+// help text. Both are empty for a topic default or an unknown name.
+func DescribeSetting(name string) (description, defaultValue string) {
 	for _, s := range new(Config).settings() {
-		list = append(list, Setting{Name: s.name, Description: s.doc, Default: s.defaultText(), Allowed: s.allowed()})
+		if s.name == name {
+			return s.doc, s.defaultText()
+		}
 	}
-	return list
+	return "", ""
 }
 
 // describe returns the settings for DescribeConfigs, sorted by name.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
@@ -143,11 +144,11 @@ func erasureScenario(m *monitor) {
 	m.expect("LeatBackupKeepsErasedKeys", "LeatBackupLate", "LeatBackupErasureOverdue")
 	c.shows("cluster brokers", "The backup may hold deleted records or erased keys past their deadline")
 
-	old, err := broker.OpenBackup(m.t.Context(), to.url())
+	old, err := offline.OpenBackup(m.t.Context(), to.url())
 	c.must(err)
 	c.Stop()
 	unused := newAdjustableBucket(m.t).url()
-	c.must(broker.InitBackup(m.t.Context(), unused, old.Cluster()))
+	c.must(offline.InitBackup(m.t.Context(), unused, old.Cluster()))
 	c.Node(0).Config().Backup.URL = unused
 	c.Restart()
 	c.awaitBackup()

@@ -36,6 +36,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/memnet"
 	"github.com/leatlog/leat/internal/sealed"
 )
 
@@ -108,7 +109,7 @@ type Broker struct {
 	all    *Cluster     // the cluster that this Broker stands for, see Start; nil for a single broker
 
 	running  atomic.Pointer[broker.Broker]
-	listener atomic.Pointer[broker.MemoryListener]
+	listener atomic.Pointer[memnet.Listener]
 }
 
 const (
@@ -314,7 +315,7 @@ func (b *Broker) startOnce() error {
 	b.killed = killed
 	sealed.Edit(&c).Disk = disk
 	if b.memory {
-		l := broker.NewMemoryListener(memoryAddress)
+		l := memnet.Listen(memoryAddress)
 		b.listener.Store(l)
 		c.Listener = l
 		c.Advertise = memoryAddress

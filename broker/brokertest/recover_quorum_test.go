@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 )
@@ -18,7 +19,7 @@ import (
 // recoverQuorum does what `leat cluster quorum recover --yes` does, and returns the report.
 func recoverQuorum(t *testing.T, dataDirs ...string) string {
 	t.Helper()
-	recovery, err := broker.PlanQuorumRecovery(dataDirs...)
+	recovery, err := offline.PlanQuorumRecovery(dataDirs...)
 	noError(t, err)
 	defer recovery.Close()
 	if err := recovery.Check(); err != nil && !strings.Contains(err.Error(), "seems to be running") { // another test may have the port now
@@ -201,7 +202,7 @@ func TestNeedlessQuorumRecoveryIsRefused(t *testing.T) {
 	c, client := clusterWithOrders(t)
 	refused := func(reason string, dataDirs ...string) {
 		t.Helper()
-		recovery, err := broker.PlanQuorumRecovery(dataDirs...)
+		recovery, err := offline.PlanQuorumRecovery(dataDirs...)
 		if err == nil {
 			err = recovery.Check()
 			noError(t, recovery.Close())

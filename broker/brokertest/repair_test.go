@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
@@ -38,13 +39,13 @@ func TestRepairedLogServesClients(t *testing.T) {
 		logged, err := os.ReadFile(log.Name())
 		return err == nil && strings.Contains(string(logged), "`leat log repair "+partition+"`")
 	})
-	if err := broker.RepairLog(partition, broker.RepairOptions{}, io.Discard); err == nil || !strings.Contains(err.Error(), "stop the broker") {
+	if err := offline.RepairLog(partition, offline.RepairOptions{}, io.Discard); err == nil || !strings.Contains(err.Error(), "stop the broker") {
 		t.Fatalf("repair while the broker runs: %v", err)
 	}
 	b.Kill()
 	for _, dryRun := range []bool{true, false} {
 		var report strings.Builder
-		noError(t, broker.RepairLog(partition, broker.RepairOptions{DryRun: dryRun}, &report))
+		noError(t, offline.RepairLog(partition, offline.RepairOptions{DryRun: dryRun}, &report))
 		if !strings.HasPrefix(report.String(), "missing: offsets 2 to 2:") {
 			t.Errorf("report: %s", &report)
 		}

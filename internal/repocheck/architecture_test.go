@@ -55,7 +55,7 @@ var public = []string{
 }
 
 // reachable are the packages that only Leat uses, but that can't be internal, because code in another folder imports them.
-var reachable = []string{"broker/brokersim", "stream/cli"}
+var reachable = []string{"broker/brokersim", "broker/offline", "stream/cli"}
 
 var topLevel = []string{"stream", "state", "broker", "topology", "examples", "benchmarks", "internal", "docs"}
 

@@ -22,6 +22,11 @@ type Store struct {
 	windowBytes int64
 }
 
+// NewStore returns a store that runs in real time, and whose requests end with ctx.
+func NewStore(ctx context.Context, b bucket.Bucket) Store {
+	return Store{Bucket: b, Context: ctx, Runtime: scheduling.Real(ctx, func(f func()) { go f() })}
+}
+
 // errStopped means that the node stopped while it was waiting.
 var errStopped = errors.New("the node is stopping")
 

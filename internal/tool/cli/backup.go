@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -52,7 +52,7 @@ and waits for its backup to return.`,
 		Example: "  leat backup init s3://backups/shop-2 --cluster=5L6g3nShT-eMCtK--X86sw",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := broker.InitBackup(cmd.Context(), args[0], cluster); err != nil {
+			if err := offline.InitBackup(cmd.Context(), args[0], cluster); err != nil {
 				return err
 			}
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "began an empty backup for cluster %s\n", cluster)
@@ -79,7 +79,7 @@ markers, and aborted or compacted records. SIZE is what a restore downloads for 
 		Example: "  leat backup list s3://backups/shop\n  leat backup list s3://backups/shop --time 2027-01-31T14:05:00Z",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			backup, err := broker.OpenBackup(cmd.Context(), args[0])
+			backup, err := offline.OpenBackup(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -108,7 +108,7 @@ func addTimeFlag(cmd *cobra.Command, at *time.Time, usage string) {
 	})
 }
 
-func printBackupTimes(s *command.Session, backup *broker.Backup) error {
+func printBackupTimes(s *command.Session, backup *offline.Backup) error {
 	view := backupJSON{Cluster: backup.Cluster(), Ranges: timeRanges(backup.Times())}
 	if err := backup.Unreadable(); err != nil {
 		view.Damage = err.Error()
@@ -152,7 +152,7 @@ func timeRanges(times []time.Time) (ranges []timeRangeJSON) {
 	return ranges
 }
 
-func printBackupPoint(s *command.Session, point broker.BackupPoint) error {
+func printBackupPoint(s *command.Session, point offline.BackupPoint) error {
 	view := backupPointJSON{Time: point.Time.UTC(), Topics: []backupTopicJSON{}}
 	for _, name := range slices.Sorted(maps.Keys(point.Topics)) {
 		t := point.Topics[name]

@@ -11,7 +11,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -65,7 +65,7 @@ const (
 type topicCopy struct {
 	*command.Session
 	name, mark string
-	from       broker.BackupTopic
+	from       offline.BackupTopic
 	settings   copySettings
 	readers    *undeletion
 
@@ -88,7 +88,7 @@ type copiedPartition struct {
 }
 
 func copyFromBackup(ctx context.Context, readers *undeletion, url, topic, name string, at time.Time) error {
-	backup, err := broker.OpenBackup(ctx, url)
+	backup, err := offline.OpenBackup(ctx, url)
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func copyFromBackup(ctx context.Context, readers *undeletion, url, topic, name s
 	}
 	if name == topic { // keys and readers expect the partitions that the topic had in the end
 		since := lastInstants(slices.DeleteFunc(backup.Times(), point.Time.After), topic, backup.At)
-		if i := slices.IndexFunc(since, func(p broker.BackupPoint) bool { return p.Topics[topic].ID == from.ID }); i >= 0 {
+		if i := slices.IndexFunc(since, func(p offline.BackupPoint) bool { return p.Topics[topic].ID == from.ID }); i >= 0 {
 			from.Partitions = max(from.Partitions, since[i].Topics[topic].Partitions)
 			from.Starts = append(from.Starts, make([]int64, int(from.Partitions)-len(from.Starts))...)
 			point.Topics[topic] = from
@@ -119,8 +119,8 @@ func copyFromBackup(ctx context.Context, readers *undeletion, url, topic, name s
 
 // lastInstants returns the last instant of each topic that has had a name, newest first. Opening an instant is slow, so it
 // steps back in growing strides and then bisects. It can miss a topic that lived for less than a quarter of the gap after it.
-func lastInstants(times []time.Time, topic string, open func(time.Time) (broker.BackupPoint, error)) (found []broker.BackupPoint) {
-	var newer broker.BackupPoint // the instant that follows times
+func lastInstants(times []time.Time, topic string, open func(time.Time) (offline.BackupPoint, error)) (found []offline.BackupPoint) {
+	var newer offline.BackupPoint // the instant that follows times
 	for passed := 0; len(times) > 0; {
 		block := times[max(0, len(times)-1-passed/4):]
 		isSame := func(i int) bool {
@@ -143,7 +143,7 @@ func lastInstants(times []time.Time, topic string, open func(time.Time) (broker.
 	return found
 }
 
-func adviseTime(lastInstants []broker.BackupPoint, topic string) string {
+func adviseTime(lastInstants []offline.BackupPoint, topic string) string {
 	advice := "choose a --time at which the topic existed; `leat backup list URL --time TIME` shows the topics"
 	for _, point := range lastInstants {
 		t := point.Topics[topic]
@@ -153,7 +153,7 @@ func adviseTime(lastInstants []broker.BackupPoint, topic string) string {
 	return advice
 }
 
-func copyTopic(ctx context.Context, readers *undeletion, point broker.BackupPoint, topic, name string) error {
+func copyTopic(ctx context.Context, readers *undeletion, point offline.BackupPoint, topic, name string) error {
 	s := readers.Session
 	instant := inspect.BackupTime(point.Time)
 	from := point.Topics[topic]
@@ -209,7 +209,7 @@ func (c *topicCopy) run(ctx context.Context) error {
 			c.producer.Close()
 		}
 	}()
-	if err := c.from.ReadCommitted(func(r broker.BackupRecord) error {
+	if err := c.from.ReadCommitted(func(r offline.BackupRecord) error {
 		if err := c.open(ctx); err != nil {
 			return err
 		}
@@ -276,7 +276,7 @@ func (c *topicCopy) create(ctx context.Context) error {
 	return errors.Join(err, c.DeleteTopics(ctx, c.mark))
 }
 
-func (c *topicCopy) append(r broker.BackupRecord) error {
+func (c *topicCopy) append(r offline.BackupRecord) error {
 	p := &c.partitions[r.Partition]
 	if p.records == 0 || r.Timestamp < p.oldest {
 		p.oldest = r.Timestamp

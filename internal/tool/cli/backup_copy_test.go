@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/broker/offline"
 )
 
 func TestLastInstants(t *testing.T) {
@@ -18,14 +18,14 @@ func TestLastInstants(t *testing.T) {
 		for i := range history {
 			times = append(times, time.Unix(int64(i), 0))
 		}
-		found := lastInstants(times, "t", func(at time.Time) (broker.BackupPoint, error) {
+		found := lastInstants(times, "t", func(at time.Time) (offline.BackupPoint, error) {
 			switch id := history[at.Unix()]; id {
 			case '?':
-				return broker.BackupPoint{}, errors.New("lost")
+				return offline.BackupPoint{}, errors.New("lost")
 			case '.':
-				return broker.BackupPoint{Time: at}, nil
+				return offline.BackupPoint{Time: at}, nil
 			default:
-				return broker.BackupPoint{Time: at, Topics: map[string]broker.BackupTopic{"t": {ID: [16]byte{id}}}}, nil
+				return offline.BackupPoint{Time: at, Topics: map[string]offline.BackupTopic{"t": {ID: [16]byte{id}}}}, nil
 			}
 		})
 		for _, id := range "cba" {

@@ -9,7 +9,7 @@ import (
 	"sort"
 	"strings"
 
-	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/printable"
@@ -30,7 +30,7 @@ type undeletion struct {
 }
 
 // prepare finds the topic's readers. It returns an error if one of them couldn't continue exactly where it was.
-func (u *undeletion) prepare(ctx context.Context, name string, point broker.BackupPoint) error {
+func (u *undeletion) prepare(ctx context.Context, name string, point offline.BackupPoint) error {
 	if err := u.apps.CheckUndelete(ctx, u.Session, name); err != nil {
 		return err
 	}
@@ -156,14 +156,14 @@ func (u *undeletion) release(ctx context.Context) error {
 }
 
 // noteLetter takes note of a copied record's app, if the record is a dead letter.
-func (u *undeletion) noteLetter(r broker.BackupRecord) {
+func (u *undeletion) noteLetter(r offline.BackupRecord) {
 	if app := plan.AppOfLetter(r.Headers); app != "" && u.letterWriters != nil {
 		u.letterWriters[app] = true
 	}
 }
 
 // continueRedrives keeps the copied dead letters from being redriven a second time.
-func (u *undeletion) continueRedrives(ctx context.Context, from broker.BackupTopic) (err error) {
+func (u *undeletion) continueRedrives(ctx context.Context, from offline.BackupTopic) (err error) {
 	for _, app := range slices.Sorted(maps.Keys(u.letterWriters)) {
 		if u.copy.Offset == nil {
 			u.copy.Offset, err = mapOffsets(from)
@@ -183,12 +183,12 @@ type offsetRun struct{ original, copied, length int64 }
 
 // mapOffsets reads a topic, and returns a function that counts a partition's committed records below an offset. So an
 // offset in a gap becomes that of the next record, and an offset beyond the end becomes the end of the copy.
-func mapOffsets(from broker.BackupTopic) (func(partition int32, original int64) int64, error) {
+func mapOffsets(from offline.BackupTopic) (func(partition int32, original int64) int64, error) {
 	partitions := make([][]offsetRun, from.Partitions)
 	for i := range partitions {
 		partitions[i] = []offsetRun{{}}
 	}
-	err := from.ReadCommitted(func(r broker.BackupRecord) error {
+	err := from.ReadCommitted(func(r offline.BackupRecord) error {
 		runs := partitions[r.Partition]
 		if last := &runs[len(runs)-1]; r.Offset == last.original+last.length {
 			last.length++

@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
@@ -220,13 +220,13 @@ func TestListAndCopyAnEarlierTime(t *testing.T) {
 }
 
 type (
-	visitFunc = func(broker.BackupRecord) error
+	visitFunc = func(offline.BackupRecord) error
 	readFunc  = func(visitFunc) error
 )
 
 // copyOrders copies the topic "orders" to "copy", and lets read interfere with the download.
 func (b *backedUpBroker) copyOrders(readers *undeletion, read func(readAll readFunc, visit visitFunc) error) error {
-	backup, err := broker.OpenBackup(b.T.Context(), b.dir)
+	backup, err := offline.OpenBackup(b.T.Context(), b.dir)
 	b.must(err)
 	point, err := backup.At(time.Time{})
 	b.must(err)
@@ -257,7 +257,7 @@ func TestADisturbedCopyOfAProtectedTopicCanBeDeleted(t *testing.T) {
 
 	readers := &undeletion{commits: map[string]map[client.Partition]client.Offset{"group": nil}}
 	err := b.copyOrders(readers, func(readAll readFunc, visit visitFunc) error {
-		return readAll(func(r broker.BackupRecord) error {
+		return readAll(func(r offline.BackupRecord) error {
 			if r.Offset == 1 {
 				b.write("copy", 0, order)
 			}

@@ -104,19 +104,15 @@ empty data directories and the same --restore. See docs/operations/backup.md.`,
 
 func (f *flags) register(c *cobra.Command) {
 	p := c.Flags()
-	settings := map[string]broker.Setting{}
-	for _, s := range broker.Settings() {
-		settings[s.Name] = s
-	}
 	for _, flag := range settingFlags {
-		s := settings[flag.setting]
-		value := cmp.Or(flag.value, strings.TrimPrefix(s.Default, "PLAINTEXT://"))
+		description, standard := broker.DescribeSetting(flag.setting)
+		value := cmp.Or(flag.value, strings.TrimPrefix(standard, "PLAINTEXT://"))
 		if flag.list {
-			p.StringSlice(flag.name, strings.FieldsFunc(value, func(r rune) bool { return r == ',' }), s.Description)
+			p.StringSlice(flag.name, strings.FieldsFunc(value, func(r rune) bool { return r == ',' }), description)
 		} else if flag.onOff {
-			p.Bool(flag.name, value == "true", s.Description)
+			p.Bool(flag.name, value == "true", description)
 		} else {
-			p.String(flag.name, value, s.Description)
+			p.String(flag.name, value, description)
 		}
 	}
 	p.StringVar(&f.config, "config", "", "File of name=value lines, like Kafka's server.properties.")

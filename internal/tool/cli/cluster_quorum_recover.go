@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/terminal"
 )
 
@@ -48,7 +48,7 @@ const stepsAfterRecovery = `The new quorum is written. Next:
 5. Start the clients.`
 
 func (o *recoverOptions) run(cmd *cobra.Command, dataDirs []string) error {
-	recovery, err := broker.PlanQuorumRecovery(dataDirs...)
+	recovery, err := offline.PlanQuorumRecovery(dataDirs...)
 	if err != nil {
 		return err
 	}

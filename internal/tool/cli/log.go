@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/broker"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/dump"
 )
@@ -54,7 +54,7 @@ It is safe to run while the broker is running.`,
 
 func logRepair() *cobra.Command {
 	var c command.Connection
-	var options broker.RepairOptions
+	var options offline.RepairOptions
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "repair DIRECTORY",
@@ -82,7 +82,7 @@ skipped, so it is safe to run the command on every affected broker, or again aft
 			case err != nil:
 				return err
 			case truncated == nil:
-				return broker.RepairLog(args[0], options, cmd.OutOrStdout())
+				return offline.RepairLog(args[0], options, cmd.OutOrStdout())
 			}
 			truncated.describe(cmd.OutOrStdout())
 			if options.DryRun {

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/backup"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/bucket"
 	kafka "github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/backups"
@@ -272,7 +273,7 @@ func TestALostManifestCostsOnlyTheInstantsThatNeedIt(t *testing.T) {
 			s.broker.Kill()
 			noError(t, lose(filesIn(t, s.dir, "manifests")[kept]))
 
-			listed, err := broker.OpenBackup(t.Context(), s.dir)
+			listed, err := offline.OpenBackup(t.Context(), s.dir)
 			noError(t, err)
 			last := slices.MaxFunc(listed.Times(), time.Time.Compare)
 			expectParts(t, fmt.Sprint(listed.Unreadable()), "are lost")

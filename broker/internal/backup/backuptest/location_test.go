@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
 )
 
@@ -32,7 +33,7 @@ func awaitVanished(t *testing.T, client *kgo.Client) (url, cluster string) {
 func beginAsAdvised(t *testing.T, client *kgo.Client) {
 	t.Helper()
 	url, cluster := awaitVanished(t, client)
-	noError(t, broker.InitBackup(t.Context(), url, cluster))
+	noError(t, offline.InitBackup(t.Context(), url, cluster))
 }
 
 // mount makes the symbolic link at point lead to dir.

@@ -15,9 +15,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/memnet"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
@@ -48,7 +48,7 @@ type rig struct {
 	// commitTime is how long each commit takes.
 	commitTime time.Duration
 	// ports has each process's query port. laterMetrics has the metrics of the processes after the first.
-	ports        []*broker.MemoryListener
+	ports        []*memnet.Listener
 	laterMetrics []*prometheus.Registry
 }
 
@@ -118,7 +118,7 @@ func (r *rig) start() *stream.App {
 	app, err := stream.New(built, r.cfg)
 	r.must(err)
 	r.apps = append(r.apps, app)
-	port := broker.NewMemoryListener(fmt.Sprint("127.0.0.2:", len(r.apps)))
+	port := memnet.Listen(fmt.Sprint("127.0.0.2:", len(r.apps)))
 	sealed.Open(app).Tuning().QueryListener = port
 	sealed.Open(app).SetFailpoint(func(step string) {
 		if strings.HasPrefix(step, "after produce") {

@@ -1,9 +1,10 @@
-package broker
+package offline
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/backup"
@@ -74,23 +75,50 @@ func OpenBackup(ctx context.Context, location string) (*Backup, error) {
 	if location == "" {
 		return nil, errors.New("the backup's URL is empty: use s3://BUCKET/PREFIX or a directory")
 	}
-	url, err := bucket.Canonical(location)
+	url, from, err := openBucket(ctx, location)
 	if err != nil {
 		return nil, err
 	}
-	from := target{url: url}
+	// Only the requests end with ctx. A read still waits for its goroutines, so no callback outlives it.
+	store := backup.NewStore(context.WithoutCancel(ctx), from)
+	store.Context = ctx
 	b := &Backup{url: url}
-	from.bucket, err = bucket.Open(ctx, url)
-	if err == nil {
-		// Only the requests end with ctx. A read still waits for its goroutines, so no callback outlives it.
-		store := from.store(context.WithoutCancel(ctx))
-		store.Context = ctx
-		b.catalog, err = backup.OpenCatalog(store)
-	}
+	b.catalog, err = backup.OpenCatalog(store)
 	if err != nil {
 		return nil, b.named(err)
 	}
 	return b, nil
+}
+
+// InitBackup begins a new backup at an unused location, as `leat backup init` does. The cluster with the given ID will
+// write to it once the setting backup.url names it. Only a cluster that has had a backup before needs this, because it
+// would otherwise take the empty location for a failed mount, and wait.
+func InitBackup(ctx context.Context, location, cluster string) error {
+	if location == "" || cluster == "" {
+		return errors.New("a new backup needs a URL and a cluster ID: restart the nodes with the new backup.url, and `leat cluster brokers` will show the command")
+	}
+	url, to, err := openBucket(ctx, location)
+	if err != nil {
+		return err
+	}
+	err = backup.Begin(backup.NewStore(ctx, to), cluster)
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s already holds a backup: choose an unused prefix", url)
+	}
+	return err
+}
+
+// openBucket opens a location, and also returns its canonical URL.
+func openBucket(ctx context.Context, location string) (string, bucket.Bucket, error) {
+	url, err := bucket.Canonical(location)
+	if err != nil {
+		return "", nil, err
+	}
+	opened, err := bucket.Open(ctx, url)
+	if err != nil {
+		return "", nil, fmt.Errorf("%s: %w", url, err)
+	}
+	return url, opened, nil
 }
 
 // named adds the backup's URL to an error.

@@ -1,4 +1,4 @@
-package broker
+package offline
 
 import (
 	"errors"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/internal/cluster/datadir"
 	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/cluster/recovery"
 	"github.com/leatlog/leat/broker/internal/log/storage"
@@ -53,7 +54,7 @@ func PlanQuorumRecovery(dataDirs ...string) (*QuorumRecovery, error) {
 
 func (r *QuorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 	disk := vfs.OS{}
-	if _, err := readIdentity(disk, dir); err != nil { // checks the format of the files
+	if _, err := datadir.ReadIdentity(disk, dir); err != nil { // checks the format of the files
 		return recovery.Survivor{}, err
 	}
 	// Locking creates a file, so don't lock a directory that no broker has used.
@@ -67,7 +68,7 @@ func (r *QuorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 		}
 		r.locks = append(r.locks, lock)
 	}
-	quorumDir := (&Config{DataDir: dir}).quorumDir()
+	quorumDir := datadir.Quorum(dir)
 	survivor, err := recovery.Read(storage.Env{FS: disk, Now: time.Now, Logger: zerolog.Nop()}, quorumDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("there is no metadata in %s: name the --data-dir of each surviving node, and leave out empty disks", quorumDir)
@@ -75,9 +76,9 @@ func (r *QuorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 	if err != nil {
 		return survivor, err
 	}
-	if _, err := disk.Stat(quorumDir + outdatedSuffix); err == nil && survivor.End == 0 {
+	if _, err := disk.Stat(quorumDir + datadir.OutdatedSuffix); err == nil && survivor.End == 0 {
 		return survivor, fmt.Errorf("a start with --rejoin has set this node's metadata aside: move %s away, and rename %s to take its place",
-			quorumDir, quorumDir+outdatedSuffix)
+			quorumDir, quorumDir+datadir.OutdatedSuffix)
 	}
 	return survivor, nil
 }

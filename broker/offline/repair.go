@@ -1,4 +1,4 @@
-package broker
+package offline
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/broker/internal/cluster/datadir"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/security/printable"
@@ -39,9 +40,9 @@ func RepairLog(dir string, options RepairOptions, report io.Writer) error {
 		return err
 	}
 	root := filepath.Dir(dir)
-	if owner, err := readIdentity(vfs.OS{}, root); err != nil {
+	if owner, err := datadir.ReadIdentity(vfs.OS{}, root); err != nil {
 		return err
-	} else if owner == (identity{}) {
+	} else if owner == (datadir.Identity{}) {
 		return fmt.Errorf("%s is not a partition of a topic: name a directory such as leat-data/orders-0. The metadata log cannot be repaired", dir)
 	}
 	logger := zerolog.New(zerolog.ConsoleWriter{Out: report, NoColor: true, PartsExclude: []string{zerolog.TimestampFieldName}}).Level(zerolog.WarnLevel)
