@@ -100,17 +100,6 @@ type Engine interface {
 	Close() error
 }
 
-// Prefetcher is an optional interface for an [Engine] that reads from a disk. A task looks up one key at a time, so it
-// would also wait for one disk read at a time. With Prefetch, the disk can work on many reads at once. Only the
-// goroutine that writes calls these methods.
-type Prefetcher interface {
-	// WantsPrefetch reports whether lookups currently have to wait for the disk. It is called often, so it must be fast.
-	WantsPrefetch() bool
-	// Prefetch announces keys that Get will probably be called for soon. It should start to read their rows, and return
-	// without waiting for them. The keys need not exist, and are valid only during the call.
-	Prefetch(keys [][]byte)
-}
-
 // Backend opens engines. It is safe for concurrent use.
 type Backend interface {
 	// Open opens a task's store. task has the form "<sub-topology>_<partition>". If the store's files are damaged, Open

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
+	"github.com/leatlog/leat/stream/internal/process/guest"
 	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/stream/internal/process/runner"
 	"github.com/leatlog/leat/stream/internal/query"
@@ -199,7 +200,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	// Components stop in reverse order. That keeps the process in the group while the workers make their final commit and
 	// the sinks write the results.
 	for _, g := range a.cfg.Guests {
-		defer start(func(ctx context.Context) { a.monitor.FailIf(runGuest(ctx, g, a.hostOfGuests(p))) })()
+		defer start(func(ctx context.Context) { a.monitor.FailIf(guest.Run(ctx, sealed.Open(g), a.hostOfGuests(p))) })()
 	}
 	defer start(func(ctx context.Context) { a.runRebuild(ctx, p) })()
 	defer start(func(ctx context.Context) { a.copyForRescale(ctx, p) })()
@@ -257,8 +258,8 @@ func (a *App) run(ctx context.Context) (err error) {
 	return err
 }
 
-func (a *App) hostOfGuests(p *process) Host {
-	return Host{
+func (a *App) hostOfGuests(p *process) guest.Host {
+	return guest.Host{
 		AppID: a.cfg.AppID, Bootstrap: a.cfg.Bootstrap, Dialer: a.cfg.client().LoggedIn(), Stores: p.disk, Topic: p.IDs.ID,
 		ReplicationFactor: a.cfg.ReplicationFactor, Logger: a.monitor.Log,
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink"
@@ -237,14 +238,14 @@ func TestResetReadsAgainWhatFedTheState(t *testing.T) {
 	}
 	accepting := c.appConfig()
 	accepting.AcceptDuplicatesIn = []string{"call"}
-	report := must(admin.Reset(t.Context(), accepting, admin.ResetOptions{}))(t)
+	reset := must(admin.Reset(t.Context(), accepting, admin.ResetOptions{}))(t)
 	for topic, want := range feedsState {
-		in := report.Inputs[slices.IndexFunc(report.Inputs, func(in admin.ResetInput) bool { return in.Topic == name[topic] })]
+		in := reset.Inputs[slices.IndexFunc(reset.Inputs, func(in report.ResetInput) bool { return in.Topic == name[topic] })]
 		if offset := c.committedOffset(in.Topic); offset != 0 || (len(in.Feeds) > 0) != want {
 			t.Errorf("topic %s feeds %q, and the app continues it at %d", topic, in.Feeds, offset)
 		}
 	}
-	if warnings := report.Warnings(); len(warnings) != 2 || !strings.HasSuffix(warnings[0], "to topic "+out) || !strings.Contains(warnings[1], `"call"`) {
+	if warnings := reset.Warnings(); len(warnings) != 2 || !strings.HasSuffix(warnings[0], "to topic "+out) || !strings.Contains(warnings[1], `"call"`) {
 		t.Errorf("warnings: %q", warnings)
 	}
 }

@@ -1,51 +1,12 @@
 package stream
 
 import (
-	"context"
-	"fmt"
-	"net"
-
-	"github.com/rs/zerolog"
-
-	"github.com/leatlog/leat/internal/security/redact"
-	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/internal/sealed"
+	"github.com/leatlog/leat/stream/internal/process/guest"
 )
 
-// Guest is a component that runs inside an App and shares its connection settings and state backend. Package
-// gokastream provides a Guest that runs a goka processor.
-type Guest interface {
-	// Name identifies the guest in logs and errors.
-	Name() string
-	// Run must block until ctx is done, which happens when the App stops. If it returns early or returns an error, the
-	// App fails. The stores stay open until Run returns.
-	Run(ctx context.Context, host Host) error
-}
+// Guest is a goka processor that runs inside an App, and shares its connection settings and state backend. Create one with
+// gokastream.NewGuest.
+type Guest interface{ guestHolder }
 
-// Host is what an App shares with a [Guest].
-type Host struct {
-	AppID     string
-	Bootstrap []string
-	// Dialer opens broker connections that are already encrypted and authenticated according to Config.TLS and
-	// Config.SASL.
-	Dialer func(ctx context.Context, network, address string) (net.Conn, error)
-	// Stores opens stores in the App's state directory, or in memory if there is none.
-	Stores state.Backend
-	// Topic returns the current ID of the named topic. A guest should save the ID in state.Position.Log. If the ID
-	// changes, the topic has been recreated, and any state derived from it is invalid.
-	Topic func(ctx context.Context, name string) (state.LogID, error)
-	// ReplicationFactor is the number of replicas for new topics, or -1 for the cluster's default.
-	ReplicationFactor int16
-	Logger            zerolog.Logger
-}
-
-// runGuest runs a guest until ctx ends.
-func runGuest(ctx context.Context, g Guest, host Host) error {
-	host.Logger = host.Logger.With().Str("guest", g.Name()).Logger()
-	switch err := g.Run(ctx, host); {
-	case err != nil:
-		return fmt.Errorf("guest %q: %w", g.Name(), redact.Error(err))
-	case ctx.Err() == nil:
-		return fmt.Errorf("guest %q has ended before the app", g.Name())
-	}
-	return nil
-}
+type guestHolder = sealed.Holder[guest.Component]

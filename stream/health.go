@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/stream/internal/health/appstate"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
@@ -16,33 +17,29 @@ type State = report.State
 // finishes as Stopping and then Stopped, or as Failed.
 const (
 	// Created means that Run hasn't been called yet.
-	Created = report.Created
+	Created = appstate.Created
 	// Rebalancing means that the group is assigning tasks. Tasks that don't move keep running.
-	Rebalancing = report.Rebalancing
+	Rebalancing = appstate.Rebalancing
 	// Restoring means that some tasks are waiting for their stores to be restored. The others keep running.
-	Restoring = report.Restoring
+	Restoring = appstate.Restoring
 	// Running means that all tasks in this process are running.
-	Running = report.Running
+	Running = appstate.Running
 	// Stopping means that the App is finishing the records in flight and making its final commit.
-	Stopping = report.Stopping
+	Stopping = appstate.Stopping
 	// Stopped means that Run has returned without an error.
-	Stopped = report.Stopped
+	Stopped = appstate.Stopped
 	// Failed means that Run has returned an error.
-	Failed = report.Failed
+	Failed = appstate.Failed
 	// OutOfSpace means that stateful tasks are waiting for disk space (see Config.StateDir). The others keep running.
-	OutOfSpace = report.OutOfSpace
+	OutOfSpace = appstate.OutOfSpace
 )
-
-// Health is a snapshot of an [App]'s progress and problems in this process. The query port serves it as JSON at
-// /health. See [report.Health] for the fields.
-type Health = report.Health
 
 // State returns the App's current lifecycle state.
 func (a *App) State() State { return a.monitor.State() }
 
 // Health returns the current health of the App in this process. While the process rebuilds stores, that includes the
 // rebuild's problems and progress.
-func (a *App) Health() Health {
+func (a *App) Health() report.Health {
 	h := a.monitor.Health()
 	if rebuild := a.runningRebuild(); rebuild != nil {
 		inner := rebuild.Health()
@@ -98,7 +95,7 @@ func (a *App) Ready() error {
 }
 
 // addHealth fills in the fields of h that the monitor doesn't track itself.
-func (a *App) addHealth(h *Health) {
+func (a *App) addHealth(h *report.Health) {
 	h.Paused = a.isPaused()
 	if s := a.rebuildStanding.Load(); s != nil {
 		h.Rebuild = new(s.Report)

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -154,7 +155,7 @@ func TestKeysOfOtherPartitioners(t *testing.T) {
 			app := c.start(ordersOf(t, in, names, out), func(cfg *stream.Config) { cfg.OnError = func(err error) { told <- err } })
 			app.reach(stream.Running)
 			saramaOrders(t, c.addr, in, test.make, 200)
-			var wrong *report.PartitionerError
+			var wrong *monitor.PartitionerError
 			select {
 			case err := <-told:
 				if !errors.As(err, &wrong) || wrong.Topic != in || wrong.Partitioner != string(test.by) {

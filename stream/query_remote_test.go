@@ -54,7 +54,7 @@ func TestQueriesOfTwoProcesses(t *testing.T) {
 		for p := range int32(4) { // two are here
 			rows, err := list(counts.All(ctx, stream.InPartition(p), stream.Here()), plain)
 			var not *report.NotOwnerError
-			if errors.As(err, &not) && errors.Is(err, stream.ErrNotOwner) && strings.HasPrefix(not.Address, "127.0.0.1:") {
+			if errors.As(err, &not) && errors.Is(err, report.ErrNotOwner) && strings.HasPrefix(not.Address, "127.0.0.1:") {
 				elsewhere++
 			} else if err != nil {
 				t.Error(err)
@@ -131,7 +131,7 @@ func TestQueryEndpoint(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var h stream.Health
+			var h report.Health
 			err = json.NewDecoder(resp.Body).Decode(&h)
 			_ = resp.Body.Close()
 			if err != nil || resp.StatusCode != http.StatusOK || h.App != c.prefix+"app" {

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -229,7 +230,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 			for {
 				for e, err := range counts.All(ctx) {
 					switch {
-					case errors.Is(err, stream.ErrNotOwner):
+					case errors.Is(err, report.ErrNotOwner):
 					case err != nil:
 						t.Error(err)
 						return
@@ -259,7 +260,7 @@ func TestQueriesBesideProcessing(t *testing.T) {
 	eventually(t, func() error { // each word's owner reports a count of 300
 		for _, w := range tenWords {
 			n, _, err := counts.Get(ctx, w)
-			if errors.Is(err, stream.ErrNotOwner) {
+			if errors.Is(err, report.ErrNotOwner) {
 				n, _, err = other.Get(ctx, w)
 			}
 			if err != nil || n != 300 {

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 )
@@ -195,7 +196,7 @@ func TestReplay(t *testing.T) {
 	buggy := newTopics(4)
 	buggy.flights.Value = misdirected{buggy.flights.Value}
 	report, err := d.run("reader", buggy, "--replay", "start..end", "--diff", "--diff-examples", "1000")
-	if !errors.Is(err, program.ErrDifferent) {
+	if !errors.Is(err, maintenance.ErrDifferent) {
 		t.Errorf("the program with the bug: %v", err)
 	}
 	found := slices.Sorted(slices.Values(regexp.MustCompile(`(?m)(different|missing|new): .*$`).FindAllString(report, -1)))

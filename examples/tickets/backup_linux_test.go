@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink/postgres"
@@ -284,7 +285,7 @@ func (d *disaster) awaitNoProblems(p *process) {
 		}
 	}()
 	d.await(p.Name+" has no problems", func() bool {
-		var health stream.Health
+		var health report.Health
 		_, answer = request(d.t.Context(), p.address, "GET /health", "", "")
 		isHealthy := json.Unmarshal([]byte(answer), &health) == nil && health.State == stream.Running
 		for _, problem := range health.Problems {

@@ -53,6 +53,19 @@ type ReloadingSource interface {
 	Reloads() bool
 }
 
+// SharedLoss is a [source.ErrCannotResume] that affects several sources, such as all tables of a restored database. If each of
+// them returns the same SharedLoss, Leat reports one problem, with one command that starts them over.
+type SharedLoss struct {
+	Reason string
+	// Sources has the [source.Host.Name] of each source that has to start over. The others can continue after that.
+	Sources []string
+}
+
+func (l *SharedLoss) Error() string { return source.ErrCannotResume.Error() + ": " + l.Reason }
+
+// Unwrap returns [source.ErrCannotResume].
+func (l *SharedLoss) Unwrap() error { return source.ErrCannotResume }
+
 // AcknowledgingSource is implemented by built-in sources whose system forgets the input that they have read.
 type AcknowledgingSource interface {
 	// AfterRestore returns the result for [Feed.AfterRestore].

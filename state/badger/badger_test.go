@@ -13,12 +13,15 @@ import (
 	"github.com/rs/zerolog"
 	"pgregory.net/rapid"
 
+	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/storetest"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/statetest"
 )
+
+var _ changelog.Prefetcher = (*engine)(nil)
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(childDir); dir != "" {

@@ -54,10 +54,7 @@ type engine struct {
 	full     error      // set if the store was suspended because of a full disk
 }
 
-var (
-	_ state.Engine     = (*engine)(nil)
-	_ state.Prefetcher = (*engine)(nil)
-)
+var _ state.Engine = (*engine)(nil)
 
 // openVerified opens the store. If the files are damaged, it opens an empty one, or salvages an event store.
 func (e *engine) openVerified(ctx context.Context) error {

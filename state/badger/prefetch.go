@@ -63,7 +63,7 @@ func (r *readAhead) advance(data []byte, offset, size int, reverse bool) {
 	}
 }
 
-// WantsPrefetch implements state.Prefetcher. While the page cache holds all that the process reads, prefetching would only
+// WantsPrefetch implements changelog.Prefetcher. While the page cache holds all that the process reads, prefetching would only
 // cost time.
 func (e *engine) WantsPrefetch() bool {
 	if !e.backend.isReadingDisk.Load() {
@@ -74,7 +74,7 @@ func (e *engine) WantsPrefetch() bool {
 	return e.snapshot != nil && len(e.snapshot.runs) > 0
 }
 
-// Prefetch implements state.Prefetcher.
+// Prefetch implements changelog.Prefetcher.
 func (e *engine) Prefetch(keys [][]byte) {
 	s, err := e.acquire()
 	if err != nil {

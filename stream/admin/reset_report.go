@@ -8,9 +8,6 @@ import (
 // ResetReport describes what a [Reset] does. See [report.Reset] for the fields.
 type ResetReport report.Reset
 
-// ResetInput describes how a reset affects one input partition. See [report.ResetInput] for the fields.
-type ResetInput = report.ResetInput
-
 // ReadsAgain reports whether the app will read records that it has processed before. If an offset is missing, it assumes so.
 func (r *ResetReport) ReadsAgain() bool { return (*reset.Report)(r).ReadsAgain() }
 

@@ -32,12 +32,6 @@ type SaveOptions struct {
 	DryRun bool
 }
 
-// SavedTopic describes one topic in a savepoint. See [report.SavedTopic] for the fields.
-type SavedTopic = report.SavedTopic
-
-// SaveReport describes what a [Save] does. See [report.Save] for the fields.
-type SaveReport = report.Save
-
 // Save writes a savepoint of an app to a new or empty directory. The savepoint contains:
 //
 //   - the app's plan, state, timers, event time and input positions
@@ -57,7 +51,7 @@ type SaveReport = report.Save
 // cfg needs AppID and the connection settings. If Save fails or is interrupted, call it again. It never overwrites a
 // complete savepoint. It returns [stream.ErrNoApp] if the cluster holds no data for the app. See
 // docs/guides/savepoints.md.
-func Save(ctx context.Context, cfg stream.Config, dir string, options SaveOptions) (*SaveReport, error) {
+func Save(ctx context.Context, cfg stream.Config, dir string, options SaveOptions) (*report.Save, error) {
 	for _, id := range append([]string{cfg.AppID}, options.Apps...) {
 		if err := member.CheckAppID(id); err != nil {
 			return nil, err
@@ -85,9 +79,6 @@ type RestoreOptions struct {
 	DryRun bool
 }
 
-// RestoreReport describes what a [Restore] does. See [report.Restore] for the fields.
-type RestoreReport = report.Restore
-
 // Restore loads the savepoint in dir, so that the stopped app will resume from it. cfg needs the connection settings.
 // See docs/guides/savepoints.md.
 //
@@ -110,7 +101,7 @@ type RestoreReport = report.Restore
 // Restore runs all checks before it changes anything. If it fails after that point or is interrupted, call it again.
 // The app won't start until then. If the savepoint is gone, restore another one or call [Reset].
 // You don't need to delete state directories.
-func Restore(ctx context.Context, cfg stream.Config, dir string, options RestoreOptions) (*RestoreReport, error) {
+func Restore(ctx context.Context, cfg stream.Config, dir string, options RestoreOptions) (*report.Restore, error) {
 	restoring, err := savepointConfig(cfg, dir, options.DryRun)
 	if err != nil {
 		return nil, err

@@ -26,6 +26,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/report"
 )
 
 // appJSON describes an app in JSON output.
@@ -61,7 +62,7 @@ type processJSON struct {
 	Address    string         `json:"query_address,omitempty"`
 	Tasks      []string       `json:"tasks"`
 	Standbys   []string       `json:"standbys"`
-	Health     *stream.Health `json:"health,omitempty"`
+	Health     *report.Health `json:"health,omitempty"`
 	NoHealth   string         `json:"no_health,omitempty"` // why Health is nil
 }
 
@@ -267,7 +268,7 @@ func describeApp(ctx context.Context, s *command.Session, name string, apps []st
 }
 
 // gatherFacts collects the facts about an app. It also returns each process's full health report, keyed by member ID.
-func gatherFacts(ctx context.Context, s *command.Session, name string, apps []string) (*apphealth.Facts, map[string]*stream.Health, error) {
+func gatherFacts(ctx context.Context, s *command.Session, name string, apps []string) (*apphealth.Facts, map[string]*report.Health, error) {
 	env := command.EnvironmentOf(ctx)
 	ports, err := status.NewClientWithDialer(status.CredentialsFrom(env.Getenv), zerolog.Nop(), env.Dial)
 	if err != nil {
@@ -275,9 +276,9 @@ func gatherFacts(ctx context.Context, s *command.Session, name string, apps []st
 	}
 	defer ports.Close()
 	var mu sync.Mutex
-	healths := map[string]*stream.Health{}
+	healths := map[string]*report.Health{}
 	ask := func(ctx context.Context, p apphealth.Process) (*status.Status, error) {
-		h := &stream.Health{}
+		h := &report.Health{}
 		if err := ports.Get(ctx, p.Process, status.HealthPath, nil, h); err != nil {
 			return nil, err
 		}
@@ -333,7 +334,7 @@ func (a *appJSON) addSources(ctx context.Context, s *command.Session, manifest *
 }
 
 // describeProcess combines a process's group membership with its own health report.
-func describeProcess(p apphealth.Process, health *stream.Health) processJSON {
+func describeProcess(p apphealth.Process, health *report.Health) processJSON {
 	out := processJSON{
 		ID: p.MemberID, InstanceID: p.InstanceID, Host: p.Host, Role: p.Role, Version: p.Version,
 		Address: p.Address, Tasks: p.Tasks, Standbys: p.Standbys, Health: health,

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
+	"github.com/leatlog/leat/stream/report"
 )
 
 func appSave(c *command.Connection) *cobra.Command {
@@ -89,7 +90,7 @@ func withExportedPlans(ctx context.Context, files []string) (_ context.Context, 
 	return ctx, apps, nil
 }
 
-func printSavedTopics(w io.Writer, topics []admin.SavedTopic) {
+func printSavedTopics(w io.Writer, topics []report.SavedTopic) {
 	command.Row(w, "TOPIC", "KIND", "RECORDS", "BYTES")
 	for _, t := range topics {
 		command.Row(w, t.Topic, t.Kind, t.Records, t.Bytes)
@@ -158,22 +159,22 @@ If a restore is interrupted, run the command again. The app won't start until th
 
 // printRestore prints a restore report. confirmed is the number of leading warnings to omit, because the user has
 // already seen them.
-func printRestore(w io.Writer, report *admin.RestoreReport, dryRun bool, confirmed int) {
-	if report.Repeated {
+func printRestore(w io.Writer, restored *report.Restore, dryRun bool, confirmed int) {
+	if restored.Repeated {
 		fmt.Fprintln(w, "nothing was changed: this savepoint has been restored here before")
 		return
 	}
-	printSavedTopics(w, report.Written)
-	if len(report.Deleted) > 0 {
-		fmt.Fprintf(w, "note: the restore discards the present contents of %s\n", strings.Join(report.Deleted, ", "))
+	printSavedTopics(w, restored.Written)
+	if len(restored.Deleted) > 0 {
+		fmt.Fprintf(w, "note: the restore discards the present contents of %s\n", strings.Join(restored.Deleted, ", "))
 	}
-	for _, name := range report.Mirrored {
+	for _, name := range restored.Mirrored {
 		fmt.Fprintf(w, "note: topic %s already contains the savepoint's records, and the app will resume at the verified position\n", name)
 	}
-	printWarnings(w, report.Warnings[min(confirmed, len(report.Warnings)):])
+	printWarnings(w, restored.Warnings[min(confirmed, len(restored.Warnings)):])
 	if dryRun {
 		fmt.Fprintln(w, "nothing was changed")
 	} else {
-		fmt.Fprintf(w, "restored %s as of %s\n", strings.Join(report.Apps, ", "), report.Saved.Format("2006-01-02T15:04:05Z"))
+		fmt.Fprintf(w, "restored %s as of %s\n", strings.Join(restored.Apps, ", "), restored.Saved.Format("2006-01-02T15:04:05Z"))
 	}
 }

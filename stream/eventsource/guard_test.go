@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/stream/personal"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -75,7 +76,7 @@ func (c *cluster) runTopology(top *topology.Topology, args ...string) (string, e
 // expectRefusal checks that both the plan and the start name the reason.
 func (c *cluster) expectRefusal(entity eventsource.AnyEntity, want string) {
 	c.t.Helper()
-	if out, err := c.run(entity, "--plan"); !errors.Is(err, program.ErrIncompatiblePlan) || !strings.Contains(out, want) {
+	if out, err := c.run(entity, "--plan"); !errors.Is(err, maintenance.ErrIncompatiblePlan) || !strings.Contains(out, want) {
 		c.t.Fatalf("the plan lacks %s: %s (%v)", want, out, err)
 	}
 	if err := c.newApp(entity).Run(c.ctx); !strings.Contains(fmt.Sprint(err), want) {
@@ -247,7 +248,7 @@ func TestDiffComparesStates(t *testing.T) {
 		`fails: event 1 of key "w"`:                         wallets(func(e PaidCents) int { return e.Cents }),
 	} {
 		out, err := c.run(entity, "--replay", "start..end", "--diff")
-		wrongError := (want == "" && err != nil) || (want != "" && !errors.Is(err, program.ErrDifferent))
+		wrongError := (want == "" && err != nil) || (want != "" && !errors.Is(err, maintenance.ErrDifferent))
 		if wrongError || !strings.Contains(out, want) {
 			t.Errorf("want %q, got %v:\n%s", want, err, out)
 		}

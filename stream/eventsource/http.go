@@ -39,15 +39,15 @@ func (c *Client[S]) Handler[C any]() http.Handler {
 func (c *Client[S]) HandlerFor[Body any](f func(ctx context.Context, key string, body Body) (command any, err error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var body Body
-		if ReadBody(w, r, &body) {
+		if readBody(w, r, &body) {
 			c.conn.serve(w, r, func(ctx context.Context, key string) (any, error) { return f(ctx, key, body) })
 		}
 	})
 }
 
-// ReadBody decodes a JSON request body into value, and reports whether it succeeded. If the body is invalid or has
-// unknown fields, ReadBody responds with status 400. An empty body leaves value unchanged.
-func ReadBody(w http.ResponseWriter, r *http.Request, value any) bool {
+// readBody decodes a JSON request body into value, and reports whether it succeeded. If the body is invalid or has
+// unknown fields, readBody responds with status 400. An empty body leaves value unchanged.
+func readBody(w http.ResponseWriter, r *http.Request, value any) bool {
 	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxCommandBytes))
 	d.DisallowUnknownFields()
 	err := d.Decode(value)

@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/stream/personal"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/report"
@@ -213,7 +214,7 @@ func TestDeletedEventsAreRecoveredFromRunningProcesses(t *testing.T) {
 	c.expectError(c.resetApp("bank"), "accounts-events was deleted")
 	c.runAdvised(bank, lost.Detail, "--import-events", file)
 	c.expectProtection("true", "accounts-events")
-	if out, err := c.runTopology(bank, "--plan"); !errors.Is(err, program.ErrIncompatiblePlan) {
+	if out, err := c.runTopology(bank, "--plan"); !errors.Is(err, maintenance.ErrIncompatiblePlan) {
 		t.Errorf("before the reset, the plan is %s (%v)", out, err)
 	}
 	for id, top := range map[string]*topology.Topology{"bank": bank, "audit": audit} {

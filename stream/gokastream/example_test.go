@@ -19,6 +19,6 @@ func Example() {
 	group := goka.DefineGroup("click-counts", goka.Input("clicks", new(codec.String), count), goka.Persist(new(codec.Int64)))
 
 	config := stream.Config{AppID: "site", Guests: []stream.Guest{gokastream.NewGuest(group)}}
-	fmt.Println(config.Guests[0].Name())
-	// Output: click-counts
+	fmt.Println(config.AppID, "runs", group.Group())
+	// Output: site runs click-counts
 }

@@ -14,7 +14,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/process/guest"
 )
 
 // Hasher returns the partitioning hash used by Kafka's Java client, franz-go and Leat. goka defaults to FNV-1a
@@ -56,17 +58,19 @@ type Guest struct {
 	graph     *goka.GroupGraph
 	options   []goka.ProcessorOption
 	processor atomic.Pointer[goka.Processor]
+	sealedComponent
 }
+
+type sealedComponent = sealed.Value[guest.Component]
 
 var _ stream.Guest = (*Guest)(nil)
 
 // NewGuest returns a guest for use in a single App. The given options override the guest's defaults.
 func NewGuest(graph *goka.GroupGraph, options ...goka.ProcessorOption) *Guest {
-	return &Guest{graph: graph, options: options}
+	g := &Guest{graph: graph, options: options}
+	g.sealedComponent = sealed.New(guest.Component{Name: string(graph.Group()), Run: g.run})
+	return g
 }
-
-// Name implements stream.Guest. It returns the name of the graph's group.
-func (g *Guest) Name() string { return string(g.graph.Group()) }
 
 // Processor returns goka's processor, which gives access to the group's table. It returns nil until the App has
 // connected.
@@ -74,8 +78,8 @@ func (g *Guest) Processor() *goka.Processor { return g.processor.Load() }
 
 var errRunAgain = errors.New("gokastream: the guest runs in another App: create a guest for each App")
 
-// Run implements stream.Guest.
-func (g *Guest) Run(ctx context.Context, host stream.Host) error {
+// run runs goka's processor until ctx ends.
+func (g *Guest) run(ctx context.Context, host guest.Host) error {
 	config := SaramaConfig(host.Dialer)
 	topics := goka.NewTopicManagerConfig()
 	topics.Table.Replication = int(host.ReplicationFactor)

@@ -17,9 +17,11 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/gokastream"
+	"github.com/leatlog/leat/stream/internal/process/guest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -141,11 +143,10 @@ func TestGuestRunsAndGoesOn(t *testing.T) {
 	}
 }
 
-// failing is a guest that cannot run.
-type failing struct{ err error }
-
-func (f failing) Name() string                           { return "failing" }
-func (f failing) Run(context.Context, stream.Host) error { return f.err }
+// failing returns a guest that fails with err.
+func failing(err error) stream.Guest {
+	return new(sealed.New(guest.Component{Name: "failing", Run: func(context.Context, guest.Host) error { return err }}))
+}
 
 var errGuest = errors.New("no")
 
@@ -162,10 +163,10 @@ func TestAppFailsWithItsGuest(t *testing.T) {
 		}
 	}
 	var highest atomic.Int64
-	if err := app(t, b, t.TempDir(), &highest, failing{errGuest}).Run(t.Context()); !errors.Is(err, errGuest) || !strings.Contains(err.Error(), `guest "failing"`) {
+	if err := app(t, b, t.TempDir(), &highest, failing(errGuest)).Run(t.Context()); !errors.Is(err, errGuest) || !strings.Contains(err.Error(), `guest "failing"`) {
 		t.Errorf("%v", err)
 	}
-	if err := app(t, b, t.TempDir(), &highest, failing{}).Run(t.Context()); err == nil || !strings.Contains(err.Error(), "has ended before the app") {
+	if err := app(t, b, t.TempDir(), &highest, failing(nil)).Run(t.Context()); err == nil || !strings.Contains(err.Error(), "has ended before the app") {
 		t.Errorf("%v", err)
 	}
 }

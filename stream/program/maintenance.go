@@ -10,17 +10,6 @@ import (
 	"github.com/leatlog/leat/topology"
 )
 
-// The errors for which [Main] has its own exit status.
-var (
-	// ErrIncompatiblePlan is returned when --plan finds that the topology can't use the deployed app's state.
-	ErrIncompatiblePlan = maintenance.ErrIncompatiblePlan
-	// ErrDifferent means that --replay with --diff has found results that differ from those of the deployed app.
-	ErrDifferent = maintenance.ErrDifferent
-	// ErrInconclusive means that the replay found no differences, but couldn't compare enough results to rule them out.
-	// It is also returned if the replay is interrupted.
-	ErrInconclusive = maintenance.ErrInconclusive
-)
-
 // registerMaintenance adds package maintenance's flags to f. The program has its own --restore, which also accepts a backup.
 func (o *options) registerMaintenance(f *flag.FlagSet) {
 	o.commands = flag.NewFlagSet("", flag.ContinueOnError)

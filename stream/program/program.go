@@ -167,8 +167,8 @@ func New(name string, t *topology.Topology, parts ...Part) *Program {
 // Main runs t as an app with the given name, and then exits the process. It never returns, so deferred calls don't
 // run. Ctrl-C and SIGTERM stop the program after a final commit. A second Ctrl-C ends it at once.
 //
-// The exit status is 0 after a clean stop, and 1 after an error. With --plan, it is 2 for [ErrIncompatiblePlan]. With
-// --replay and --diff, it is 2 for [ErrDifferent] and 3 for [ErrInconclusive].
+// The exit status is 0 after a clean stop, and 1 after an error. With --plan, it is 2 for [maintenance.ErrIncompatiblePlan].
+// With --replay and --diff, it is 2 for [maintenance.ErrDifferent] and 3 for [maintenance.ErrInconclusive].
 //
 // If your program defines its own flags, call [ParseFlags] before you build the topology.
 func Main(name string, t *topology.Topology, parts ...Part) {

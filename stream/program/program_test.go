@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
@@ -243,7 +244,7 @@ func TestPlan(t *testing.T) {
 	other := topology.New()
 	byLength := fromStdin(other).GroupBy("by-word", func(line string) int64 { return int64(len(line)) })
 	byLength.Count("counts").To(topology.NewTopic(counts.Name, serde.Int64, serde.Int64))
-	if out, err := run(t, "", other, []string{dir, "--plan"}); !strings.Contains(out, "incompatible") || !errors.Is(err, program.ErrIncompatiblePlan) {
+	if out, err := run(t, "", other, []string{dir, "--plan"}); !strings.Contains(out, "incompatible") || !errors.Is(err, maintenance.ErrIncompatiblePlan) {
 		t.Errorf("another program: %q, %v", out, err)
 	}
 

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr/srfake"
 
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/program"
+	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/serde/schema"
@@ -70,7 +70,7 @@ func TestReplayOfTopicsWithSchemas(t *testing.T) {
 	c.diff(deployed(), ".."+options, nil, "receipts stream 2 0 0 0 0")
 	c.diff(deployed(), second(15)+".."+options, nil, "receipts stream 1 0 0 0 0")
 	c.diff(noting("none"), ".."+options, nil, "receipts stream 2 0 0 0 0")
-	c.diff(noting("thanks"), ".."+options, program.ErrDifferent, "receipts stream 0 2 0 0 0", "thanks")
+	c.diff(noting("thanks"), ".."+options, maintenance.ErrDifferent, "receipts stream 0 2 0 0 0", "thanks")
 	if _, registered := registry.GetSchema("receipts-value", 2); registered {
 		t.Error("the replay has registered a schema")
 	}

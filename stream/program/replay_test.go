@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -191,13 +192,13 @@ func TestReplayOfTheSameProgram(t *testing.T) {
 		t.Errorf("an output has no equal result:\n%s", report)
 	}
 	c.diff(manyOperators(), second(120)+".."+second(360)+" --replay-topics minutes,rollups", nil, "minutes table 24 0 0 0 0", "rollups table 12 0 0 0 0")
-	c.diff(manyOperators(), second(120)+".. --replay-topics totals", program.ErrInconclusive, "6 cut at the start")
+	c.diff(manyOperators(), second(120)+".. --replay-topics totals", maintenance.ErrInconclusive, "6 cut at the start")
 
 	c.write("a", true, disordered(random, 600, 800)...)
 	c.diff(manyOperators(), "start..end --replay-topics minutes,filtered,hops,paired,slides,sessions", nil, "not processed yet", "has not processed all records from")
 	for range slow.Size(2, 5) {
 		from := random.IntN(400)
-		c.diff(manyOperators(), second(from)+".."+second(from+100+random.IntN(300)), program.ErrInconclusive) // because of the totals
+		c.diff(manyOperators(), second(from)+".."+second(from+100+random.IntN(300)), maintenance.ErrInconclusive) // because of the totals
 	}
 }
 
@@ -221,17 +222,17 @@ func TestReplayComparesStreamsAsMultisets(t *testing.T) {
 		})
 	}
 	c.diff(changed("x,y,x", "y", "x", "x"), "..", nil, "out stream 6 0 0 0 0")
-	c.diff(changed("x,y,x", "y", "x"), "..", program.ErrDifferent, "out stream 5 0 1 0 0", "missing: a at "+second(1)+" deployed x")
-	c.diff(changed("z", "z", "z"), "..", program.ErrDifferent, "out stream 6 0 0 1 0", "new: b at "+second(4)+" replay z")
-	c.diff(changed("x", "w"), ".. --diff-examples 1", program.ErrDifferent, "out stream 4 2 0 0 0", "deployed x replay w different: 1 more")
+	c.diff(changed("x,y,x", "y", "x"), "..", maintenance.ErrDifferent, "out stream 5 0 1 0 0", "missing: a at "+second(1)+" deployed x")
+	c.diff(changed("z", "z", "z"), "..", maintenance.ErrDifferent, "out stream 6 0 0 1 0", "new: b at "+second(4)+" replay z")
+	c.diff(changed("x", "w"), ".. --diff-examples 1", maintenance.ErrDifferent, "out stream 4 2 0 0 0", "deployed x replay w different: 1 more")
 	c.diff(changed("z"), ".."+second(4), nil, "out stream 5 0 0 0 0")
-	c.diff(copying(split), second(10)+"..", program.ErrInconclusive)
+	c.diff(copying(split), second(10)+"..", maintenance.ErrInconclusive)
 
 	// Without the offsets of the group, new input looks like a difference at the end of the output.
 	c.write("in", true, "5 a x")
 	c.diff(copying(split), "..", nil, "1 not processed yet")
 	c.must(c.client.DeleteGroups(t.Context(), "app"))
-	c.diff(copying(split), "..", program.ErrInconclusive, "1 perhaps not written yet", `group "app" has no offsets`)
+	c.diff(copying(split), "..", maintenance.ErrInconclusive, "1 perhaps not written yet", `group "app" has no offsets`)
 }
 
 func TestReplayOfARecordThatWaitsForItsCall(t *testing.T) {
@@ -263,7 +264,7 @@ func TestReplayOfARecordThatWaitsForItsCall(t *testing.T) {
 		report, _, _ := c.run(t.Context(), calling(""), "--diff", "--replay", "..")
 		return strings.Contains(strings.Join(strings.Fields(report), " "), "out stream 5 ")
 	})
-	c.diff(calling(""), "..", program.ErrInconclusive, "1 perhaps not written yet")
+	c.diff(calling(""), "..", maintenance.ErrInconclusive, "1 perhaps not written yet")
 }
 
 func TestReplayOfARowWhoseDeletionIsUnprocessed(t *testing.T) {
@@ -278,7 +279,7 @@ func TestReplayOfARowWhoseDeletionIsUnprocessed(t *testing.T) {
 	c.deploy(without("gone"))
 	c.write("in", true, "9 a gone")
 	c.diff(without("gone"), "..", nil, "out table 2 0 0 0 1", "1 not processed yet")
-	c.diff(without("y"), "..", program.ErrDifferent, "missing: y")
+	c.diff(without("y"), "..", maintenance.ErrDifferent, "missing: y")
 }
 
 // The unprocessed record is from second 21, but its result is dated before that.
@@ -300,7 +301,7 @@ func TestBackdatedResultOfUnprocessedInputIsNoDifference(t *testing.T) {
 	c.write("in", true, "20 0 x", "20 1 x")
 	c.deploy(backdating())
 	c.write("in", true, "21 0 y")
-	c.diff(backdating(), "..", program.ErrInconclusive, "1 perhaps not written yet")
+	c.diff(backdating(), "..", maintenance.ErrInconclusive, "1 perhaps not written yet")
 }
 
 func TestReplayAfterRetention(t *testing.T) {
@@ -319,7 +320,7 @@ func TestReplayAfterRetention(t *testing.T) {
 	c.diff(app(), "..", nil, "out stream 3 0 0 0 2", "2 deleted")
 	c.must(c.client.DeleteRecords(t.Context(), map[client.Partition]int64{{Topic: "in", Partition: partition}: 3}))
 	c.diff(app(), ".. --replay-topics out", nil, "out stream 1 0 0 0 2", "2 cut at the start", `deleted the beginning of topic "in"`)
-	c.diff(app(), ".. --replay-topics minutes", program.ErrInconclusive, "minutes table 0 0 0 0 2")
+	c.diff(app(), ".. --replay-topics minutes", maintenance.ErrInconclusive, "minutes table 0 0 0 0 2")
 }
 
 func TestReplayOfAnAppThatReadsItsOutput(t *testing.T) {
@@ -335,8 +336,8 @@ func TestReplayOfAnAppThatReadsItsOutput(t *testing.T) {
 	c.write("loop", true, "1 a x")
 	c.deploy(app("through", ""))
 	c.diff(app("through", ""), "..", nil, "counted table 1 0 0 0 0", "loop stream 2 0 0 0 1", "1 perhaps from other producers")
-	c.diff(app("through", "!"), "..", program.ErrDifferent, "counted table 1 0 0 0 0", "through stream 0 2 0 0 0", `writes and reads topic "through"`)
-	c.diff(app("other", ""), "..", program.ErrDifferent, "counted table 1 0 0 0 0", "other stream 0 0 0 2 0", `Topic "other" does not exist`)
+	c.diff(app("through", "!"), "..", maintenance.ErrDifferent, "counted table 1 0 0 0 0", "through stream 0 2 0 0 0", `writes and reads topic "through"`)
+	c.diff(app("other", ""), "..", maintenance.ErrDifferent, "counted table 1 0 0 0 0", "other stream 0 0 0 2 0", `Topic "other" does not exist`)
 }
 
 func TestReplayLoadsTablesAsTheDeployedAppDid(t *testing.T) {
@@ -356,7 +357,7 @@ func TestReplayLoadsTablesAsTheDeployedAppDid(t *testing.T) {
 	c.write("rows", true, "200 a second")
 	c.diff(app(), second(15)+".."+second(30), nil, "joined stream 1 0 0 0 0", "looked-up stream 1 0 0 0 0")
 	c.write("global", true, "200 x second")
-	c.diff(app(), ".. --replay-topics looked-up", program.ErrDifferent, "deployed xfirst replay xsecond", "global table of global as it is now")
+	c.diff(app(), ".. --replay-topics looked-up", maintenance.ErrDifferent, "deployed xfirst replay xsecond", "global table of global as it is now")
 }
 
 // The last window would close by the clock. The replay neither does that, nor lets an ordered operator wait for it.
@@ -439,7 +440,7 @@ func TestReplayThatFails(t *testing.T) {
 	hasTexts(t, fmt.Sprint(err), "raise --replay-timeout")
 
 	ctx, interrupt := context.WithCancel(t.Context())
-	if _, _, err := c.run(ctx, failing(func() error { interrupt(); return nil }), "--replay", "..", "--diff"); !errors.Is(err, program.ErrInconclusive) {
+	if _, _, err := c.run(ctx, failing(func() error { interrupt(); return nil }), "--replay", "..", "--diff"); !errors.Is(err, maintenance.ErrInconclusive) {
 		t.Errorf("an interrupted replay: %v", err)
 	}
 }

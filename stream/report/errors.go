@@ -98,34 +98,11 @@ func (e *HistoryError) Error() string { return e.What + ": " + e.Do }
 // Unwrap returns Err.
 func (e *HistoryError) Unwrap() error { return e.Err }
 
-// PartitionerError means that a topic's producers don't use Kafka's default partitioner, although one of the app's
-// operators depends on it. The app keeps running, and reports the error to Config.OnError once per topic.
-type PartitionerError struct {
-	Topic string
-	// Partitioner names the partitioner that the producers use: "sarama" or "librdkafka". See topology.Partitioner.
-	Partitioner string
-}
-
-// Error implements error.
-func (e *PartitionerError) Error() string {
-	clients := "sarama and goka"
-	option := "SaramaHash"
-	setting := "sarama.NewMurmur2Partitioner"
-	if e.Partitioner == "librdkafka" {
-		clients = "librdkafka and clients based on it"
-		option = "LibrdkafkaHash"
-		setting = "partitioner=murmur2_random"
-	}
-	return fmt.Sprintf("topic %q was written with the default partitioner of %s, which differs from Kafka's, "+
-		"so joins with other producers' topics miss most matches, and queries by key miss most keys: "+
-		"add topology.PartitionedBy(topology.%s) to the From of this topic, or set %s in its producers and write the topic again",
-		e.Topic, clients, option, setting)
-}
-
 // ErrNotOwner matches any [NotOwnerError] in [errors.Is].
 var ErrNotOwner = errors.New("stream: the task does not run in this process")
 
-// NotOwnerError reports that a query needs a task that runs in another process.
+// NotOwnerError reports that a query needs a task that runs in another process, and that this process can't be asked: the
+// query uses stream.Here, or the owner has no query port.
 type NotOwnerError struct {
 	Task TaskID
 	// Address is the owner's query address. It is "" if the owner has no query port, or runs another version of the app.

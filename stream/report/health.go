@@ -3,9 +3,10 @@ package report
 import (
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/stream/internal/health/appstate"
 )
 
 // Health is a snapshot of an app's progress and problems in this process. The query port serves it as JSON at
@@ -39,44 +40,9 @@ type Health struct {
 	LastError *HealthError `json:"last_error,omitempty"`
 }
 
-// State is an app's lifecycle state in this process. Its text form is in lower case, such as "running" or
-// "out-of-space".
-type State uint8
-
-// The lifecycle states. Package stream re-exports and documents them.
-const (
-	Created State = iota
-	Rebalancing
-	Restoring
-	Running
-	Stopping
-	Stopped
-	Failed
-	OutOfSpace
-)
-
-var stateNames = [...]string{"created", "rebalancing", "restoring", "running", "stopping", "stopped", "failed", "out-of-space"}
-
-// String returns the name of the state in lower case.
-func (s State) String() string {
-	if int(s) < len(stateNames) {
-		return stateNames[s]
-	}
-	return fmt.Sprintf("State(%d)", uint8(s))
-}
-
-// MarshalText implements [encoding.TextMarshaler] with the result of String.
-func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
-
-// UnmarshalText implements [encoding.TextUnmarshaler].
-func (s *State) UnmarshalText(text []byte) error {
-	i := slices.Index(stateNames[:], string(text))
-	if i < 0 {
-		return fmt.Errorf("stream: unknown state %q: use one of %s", text, strings.Join(stateNames[:], ", "))
-	}
-	*s = State(i)
-	return nil
-}
+// State is an app's lifecycle state in this process. Package stream has its values, such as stream.Running. Its
+// methods String, MarshalText and UnmarshalText use a text in lower case, such as "running" or "out-of-space".
+type State = appstate.State
 
 // RestoreProgress reports how much of a store has been restored from its changelog.
 type RestoreProgress struct {

@@ -21,19 +21,6 @@ import (
 // reason. Leat stops the source, reports a problem, and tells the user how to start the source over.
 var ErrCannotResume = errors.New("the source cannot continue from its stored position")
 
-// SharedLoss is an [ErrCannotResume] that affects several sources, such as all tables of a restored database. If each of
-// them returns the same SharedLoss, Leat reports one problem, with one command that starts them over.
-type SharedLoss struct {
-	Reason string
-	// Sources has the [Host.Name] of each source that has to start over. The others can continue after that.
-	Sources []string
-}
-
-func (l *SharedLoss) Error() string { return ErrCannotResume.Error() + ": " + l.Reason }
-
-// Unwrap returns [ErrCannotResume].
-func (l *SharedLoss) Unwrap() error { return ErrCannotResume }
-
 // ErrBadRecord is wrapped by the error that Emit or Reject returns when the error policy stops the source at a
 // record. The same record will fail again, so a source can check for this error to avoid an expensive retry.
 var ErrBadRecord = errors.New("the error policy has stopped the source at a record")

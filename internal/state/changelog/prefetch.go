@@ -38,16 +38,27 @@ func (w *recentWindows) note(storeKey []byte) {
 	w.used = append(w.used, usedWindow{start, w.lookups})
 }
 
-// WantsPrefetch implements [state.Prefetcher].
+// Prefetcher is an optional interface for a [state.Engine] that reads from a disk. A task looks up one key at a time, so it
+// would also wait for one disk read at a time. With Prefetch, the disk can work on many reads at once. Only the
+// goroutine that writes calls these methods.
+type Prefetcher interface {
+	// WantsPrefetch reports whether lookups currently have to wait for the disk. It is called often, so it must be fast.
+	WantsPrefetch() bool
+	// Prefetch announces keys that Get will probably be called for soon. It should start to read their rows, and return
+	// without waiting for them. The keys need not exist, and are valid only during the call.
+	Prefetch(keys [][]byte)
+}
+
+// WantsPrefetch implements [Prefetcher].
 func (l *logged) WantsPrefetch() bool {
-	engine, canPrefetch := l.cfg.Engine.(state.Prefetcher)
+	engine, canPrefetch := l.cfg.Engine.(Prefetcher)
 	hasPredictableKeys := l.cfg.Spec.Kind == state.KeyValue || len(l.windows.used) > 0
 	return canPrefetch && hasPredictableKeys && engine.WantsPrefetch()
 }
 
-// Prefetch implements [state.Prefetcher], but takes the keys of records. Call it only if WantsPrefetch has returned true.
+// Prefetch implements [Prefetcher], but takes the keys of records. Call it only if WantsPrefetch has returned true.
 func (l *logged) Prefetch(recordKeys [][]byte) {
-	engine := l.cfg.Engine.(state.Prefetcher)
+	engine := l.cfg.Engine.(Prefetcher)
 	if l.cfg.Spec.Kind == state.KeyValue {
 		engine.Prefetch(recordKeys)
 		return

@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/entity/replies"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
+	"github.com/leatlog/leat/stream/internal/health/appstate"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/process/wiring"
@@ -315,7 +316,7 @@ func (q *Service) health(w http.ResponseWriter, _ *http.Request) {
 		status.WithholdHealth(&h)
 	}
 	code := http.StatusOK
-	if h.State >= report.Stopping {
+	if h.State >= appstate.Stopping {
 		code = http.StatusServiceUnavailable
 	}
 	q.answer(w, code, h)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pglogrepl"
 
-	"github.com/leatlog/leat/topology/source"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // A stream of inserts stops at a gap, but the slot goes on keeping the inserts after that gap.
@@ -51,7 +51,7 @@ func (r *reader) stopAtGap(reason error) error {
 
 // noteLostHistory notes a gap if the error that ends a Read asks the operator to start this stream over.
 func (r *reader) noteLostHistory(ending error) error {
-	loss, ok := errors.AsType[*source.SharedLoss](ending)
+	loss, ok := errors.AsType[*plan.SharedLoss](ending)
 	if !ok || r.mapping.isTable() || !r.position.hasSnapshot() || !slices.Contains(loss.Sources, r.name) {
 		return nil
 	}

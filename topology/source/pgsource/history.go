@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/source"
 )
 
@@ -105,7 +106,7 @@ func (db *database) fetchPositions(ctx context.Context) (positions []storedPosit
 // lostHistory is the verdict that the server lacks changes that the app has read. It stops all of the database's sources. The
 // server may be a restored backup or a clone, so only an operator can decide that its rows should replace ours.
 type lostHistory struct {
-	loss source.SharedLoss
+	loss plan.SharedLoss
 	// witnesses are the members whose positions prove a restore. They have to store that. See [position.IsRestored].
 	witnesses []*member
 }

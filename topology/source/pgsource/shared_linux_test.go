@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/source"
@@ -198,7 +199,7 @@ func TestOneLostPositionStopsTheDatabaseBeforeAnythingChanges(t *testing.T) {
 		s.open("busy", s.sources["busy"], busy)
 		s.open("outbox", pgsource.Inserts[item](s.db.URL, "outbox"), inserts)
 		err := s.start("quiet", quiet, accept).Wait()
-		if loss, ok := errors.AsType[*source.SharedLoss](err); !ok || fmt.Sprint(loss.Sources) != want {
+		if loss, ok := errors.AsType[*plan.SharedLoss](err); !ok || fmt.Sprint(loss.Sources) != want {
 			t.Fatalf("got the error %#v, want a loss of the sources %s", err, want)
 		}
 		expectError(t, err, advice)

@@ -107,7 +107,7 @@ func (f *feed) fail(err error) time.Duration {
 	if errors.Is(err, source.ErrCannotResume) {
 		state = report.SourceStopped
 		names := []string{f.Name}
-		if loss, ok := errors.AsType[*source.SharedLoss](err); ok {
+		if loss, ok := errors.AsType[*plan.SharedLoss](err); ok {
 			names = loss.Sources
 		}
 		err = fmt.Errorf("%w; to read the input from its beginning, stop the app and run its program once with --restart-source %s", err, strings.Join(names, ","))

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/health/appstate"
 	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/serde"
@@ -134,7 +135,7 @@ func (s *Sources) awaitOwnership(ctx context.Context) bool {
 	runningSince := time.Now()
 	explain := sync.OnceFunc(s.explainElsewhere)
 	for !s.isOwner() && pause.For(ctx, pollInterval) {
-		if s.cfg.Monitor.State() != report.Running {
+		if s.cfg.Monitor.State() != appstate.Running {
 			runningSince = time.Now()
 		} else if time.Since(runningSince) > elsewhereAfter && !s.isOwner() {
 			explain()

@@ -3,7 +3,7 @@ package task
 import (
 	"slices"
 
-	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/internal/state/changelog"
 )
 
 // prefetchRecords is how many records are announced to the stores in advance. That is enough to keep a disk busy, and their
@@ -15,14 +15,14 @@ const prefetchRecords = 256
 // It doesn't ask the operators which rows they will need. Tables, lookups and aggregates all store their rows under the
 // record's key, which a window store prefixes with its recent windows. Announcing a key that a store lacks costs almost nothing.
 type prefetcher struct {
-	stores []state.Prefetcher
+	stores []changelog.Prefetcher
 	keys   [][]byte
 }
 
 func newPrefetcher(cfg *Config) prefetcher {
 	var p prefetcher
 	for i := range cfg.Sub.Stores {
-		if store, ok := cfg.Stores[i].(state.Prefetcher); ok {
+		if store, ok := cfg.Stores[i].(changelog.Prefetcher); ok {
 			p.stores = append(p.stores, store)
 		}
 	}
@@ -30,7 +30,7 @@ func newPrefetcher(cfg *Config) prefetcher {
 }
 
 func (p *prefetcher) isWanted() bool {
-	return slices.ContainsFunc(p.stores, state.Prefetcher.WantsPrefetch)
+	return slices.ContainsFunc(p.stores, changelog.Prefetcher.WantsPrefetch)
 }
 
 // announce is called before an input's head is processed.

@@ -270,7 +270,7 @@ func (m *Monitor) FoundPartitioner(topic string, by record.Partitioner) {
 	if by == record.KafkaHash || by == record.OtherHash { // if the keys matter, Monitor.Watch will log a problem
 		return
 	}
-	err := &report.PartitionerError{Topic: topic, Partitioner: string(by)}
+	err := &PartitionerError{Topic: topic, Partitioner: string(by)}
 	m.Log.Warn().Err(err).Str("topic", topic).Msg("the keys of a topic are in the wrong partitions")
 	m.Report(err)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
+	"github.com/leatlog/leat/stream/internal/health/appstate"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
@@ -437,7 +438,7 @@ func standstills(h *report.Health) (problems []status.Problem) {
 	for _, topic := range h.MissingTopics {
 		add(status.MissingTopic, topic, 0, "")
 	}
-	if h.State == report.OutOfSpace {
+	if h.State == appstate.OutOfSpace {
 		add(status.OutOfSpace, "", 0, "")
 	}
 	return problems

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
+	"github.com/leatlog/leat/stream/internal/health/appstate"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
@@ -69,7 +70,7 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 		paused := &report.FailureHealth{Error: "down", PausedBy: "db"}
 		h.Paused = true
 		h.MissingTopics = []string{"gone"}
-		h.State = report.OutOfSpace
+		h.State = appstate.OutOfSpace
 		h.Tasks = []report.TaskHealth{{}, {}, {}}
 		h.Sinks = []report.SinkHealth{{Sink: "db", Failure: paused}, {Sink: "db", Failure: paused}, {Sink: "files"}}
 	})

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/health/appstate"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -22,20 +23,20 @@ func (m *Monitor) update(change func()) {
 	m.mu.Lock()
 	from := m.state
 	change()
-	if m.state == report.Rebalancing || m.state == report.Restoring || m.state == report.Running || m.state == report.OutOfSpace {
+	if m.state == appstate.Rebalancing || m.state == appstate.Restoring || m.state == appstate.Running || m.state == appstate.OutOfSpace {
 		switch {
 		case !m.assigned:
-			m.state = report.Rebalancing
+			m.state = appstate.Rebalancing
 		case m.full:
-			m.state = report.OutOfSpace
+			m.state = appstate.OutOfSpace
 		case slices.ContainsFunc(m.owned, func(id plan.TaskID) bool { return m.running[id] == nil }):
-			m.state = report.Restoring
+			m.state = appstate.Restoring
 		default:
-			m.state = report.Running
+			m.state = appstate.Running
 		}
 	}
 	to := m.state
-	m.started = m.started || m.waits || to == report.Running
+	m.started = m.started || m.waits || to == appstate.Running
 	m.mu.Unlock()
 	if from != to && m.cfg.OnState != nil {
 		m.cfg.OnState(from, to)

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/health/appstate"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
@@ -50,7 +51,7 @@ func (m *Monitor) Watch(ctx context.Context, limits symptom.Limits) {
 
 func (w *watch) look(now time.Time) {
 	work := w.work(now)
-	stopping := w.State() == report.Stopping
+	stopping := w.State() == appstate.Stopping
 	if stopping {
 		work = workDuringStop(now, work)
 	}
@@ -93,7 +94,7 @@ func withEarlier(found, earlier []status.Problem) []status.Problem {
 func (w *watch) work(now time.Time) *symptom.Process {
 	w.mu.RLock()
 	work := &symptom.Process{
-		Joining: w.state == report.Rebalancing && w.deployWait == "", Resting: w.state == report.OutOfSpace,
+		Joining: w.state == appstate.Rebalancing && w.deployWait == "", Resting: w.state == appstate.OutOfSpace,
 		DeployWait: w.deployWait, Globals: maps.Clone(w.globals), Offsets: w.offsets.Offsets, AwaitsProducers: len(w.reported[silentBrokers]) > 0,
 	}
 	for _, id := range w.owned {
@@ -240,7 +241,7 @@ func (w *watch) misplacedKeys() (problems []status.Problem) {
 			}
 			p := status.Problem{Kind: status.MisplacedKeys, Subject: s.Name, Detail: "use topology.PartitionedBy(topology.OtherHash)"}
 			if by != record.OtherHash {
-				p.Detail = (&report.PartitionerError{Topic: s.Name, Partitioner: string(by)}).Error()
+				p.Detail = (&PartitionerError{Topic: s.Name, Partitioner: string(by)}).Error()
 			}
 			problems = append(problems, p)
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/wake"
+	"github.com/leatlog/leat/stream/internal/health/appstate"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/cutover"
 	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
@@ -213,7 +214,7 @@ func (h *Handover) observe(ctx context.Context, view member.View) error {
 		h.cfg.Monitor.SetWaitsForOthers(true)
 	case isSuperseded(view) && census.Program != before.Census.Program:
 		// This may be a rollback to this very program, but with rebuilt stores that only a new start can find.
-		h.cfg.Monitor.SetState(report.Stopping)
+		h.cfg.Monitor.SetState(appstate.Stopping)
 		pause.For(ctx, h.cfg.Notice)
 		return errors.New("the app has changed again since another version took over from this process: start the process again, or remove it")
 	}

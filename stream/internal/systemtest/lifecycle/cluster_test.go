@@ -223,7 +223,7 @@ func (c *cluster) tryRestore(dir string) error {
 	return err
 }
 
-func (c *cluster) restore(dir string) *admin.RestoreReport {
+func (c *cluster) restore(dir string) *report.Restore {
 	c.Helper()
 	return get(admin.Restore(c.Context(), c.config, dir, admin.RestoreOptions{}))(c)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -66,7 +67,7 @@ func TestSaveLeavesOutTopicsThatComeAndGo(t *testing.T) {
 	})
 	saved := get(admin.Save(t.Context(), cfg, t.TempDir(), admin.SaveOptions{WholeCluster: true}))(t)
 	for name, isSaved := range map[string]bool{"temporary": false, "late": false, "lasting": true} {
-		has := slices.ContainsFunc(saved.Topics, func(s admin.SavedTopic) bool { return s.Topic == name })
+		has := slices.ContainsFunc(saved.Topics, func(s report.SavedTopic) bool { return s.Topic == name })
 		if has != isSaved || strings.Contains(strings.Join(saved.Warnings, " "), name+" is left out") == isSaved {
 			t.Errorf("topic %s: the report is %v", name, saved)
 		}

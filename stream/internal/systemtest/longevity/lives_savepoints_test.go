@@ -42,9 +42,9 @@ func (l *life) save(options admin.SaveOptions) string {
 }
 
 // restore restores a savepoint, and returns what a dry run has announced.
-func (l *life) restore(dir string) *admin.RestoreReport {
+func (l *life) restore(dir string) *report.Restore {
 	unchanged := l.unchanged()
-	var announced admin.RestoreReport
+	var announced report.Restore
 	dryRun := true
 	restore := func(ctx context.Context, cfg stream.Config) error {
 		restored, err := admin.Restore(ctx, cfg, dir, admin.RestoreOptions{DryRun: dryRun})

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/secured"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/report"
 )
 
 func copyOf(t testing.TB, template string) *cluster {
@@ -247,7 +248,7 @@ func checkBackupUser(c *cluster) {
 	c.allow("ledger", "--operation Describe --group shop --cluster")
 	saved, err := admin.Save(c.t.Context(), c.config(tenant, "ledger"), c.newSavepoint(), admin.SaveOptions{})
 	must(c.t, err)
-	if !slices.ContainsFunc(saved.Topics, func(t admin.SavedTopic) bool { return t.Topic == "shop-rows-source-position" }) {
+	if !slices.ContainsFunc(saved.Topics, func(t report.SavedTopic) bool { return t.Topic == "shop-rows-source-position" }) {
 		c.t.Errorf("the savepoint lacks the source's position: %v", saved.Topics)
 	}
 }
