@@ -87,8 +87,8 @@
 //
 // # Build times
 //
-// Go compiles a method that is marked [_ onUse] only if your program calls it, which halves the time of a typical
-// rebuild. You call it like any other method. Only a method value needs a type argument, as in s.Delay[struct{}].
+// In go doc and in your editor, some methods show [_ onUse]. Go compiles such a method only if your program calls it, so
+// your builds are faster. You call it like any other method. Only a method value needs a type argument, as in s.Delay[struct{}].
 package topology
 
 import (

@@ -30,6 +30,8 @@ UNWANTED = """
 """
 
 OWN_PACKAGE = re.compile(rf"/{re.escape(MODULE)}(?:@[^/]+)?/(?P<package>.+)")
+# Callers never write this parameter. See topology/on_use.go.
+DUMMY_TYPE_PARAMETER = re.compile(r"\[_ (?:<[^>]*>)*onUse(?:<[^>]*>)*\]")
 DOCUMENT = re.compile(r"\bdocs/[\w/-]+\.md(?:#[\w-]+)?")
 
 
@@ -119,7 +121,8 @@ def blocks(parent, package):
     for element in parent.find_all(recursive=False):
         if "Documentation-declaration" in element.get("class", []):
             # Markdown would expand the tabs, and count the tags as columns.
-            yield f'<div class="declaration">{element.pre}</div>'.replace("\t", "&#9;")
+            declaration = DUMMY_TYPE_PARAMETER.sub("", str(element.pre))
+            yield f'<div class="declaration">{declaration}</div>'.replace("\t", "&#9;")
         elif element.name in ("div", "section"):
             yield from blocks(element, package)
         elif element.name in ("h3", "h4"):
