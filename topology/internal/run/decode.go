@@ -38,13 +38,6 @@ func DecodeInto[K, V any](r *Record[K, V], keys Serde[K], values Serde[V], in *p
 	return checkTimestamp(in.Timestamp)
 }
 
-// NewDecoder returns a function that calls [DecodeInto] with the given serdes.
-//
-//go:noinline
-func NewDecoder[K, V any](keys Serde[K], values Serde[V]) func(*plan.Record, *Record[K, V]) error {
-	return func(in *plan.Record, r *Record[K, V]) error { return DecodeInto(r, keys, values, in) }
-}
-
 // decoder decodes a topic's records, and assigns their event times.
 type decoder struct {
 	input      *AnyInput

@@ -18,7 +18,6 @@ func Delay[K, V any](spec run.Input[K, V], until func(*run.Record[K, V]) time.Ti
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V](i, n)
 		in := run.NewInlet(i, n, run.Erase(spec))
-		decode := run.NewDecoder(spec.Key, spec.Value)
 		s := timers.NewSchedule(i, n)
 		s.Start(n, 0)
 		s.OnFire = func(due int64, _, row []byte) error {
@@ -26,7 +25,7 @@ func Delay[K, V any](spec run.Input[K, V], until func(*run.Record[K, V]) time.Ti
 			parsed, err := backlog.ParseRow(row)
 			if err == nil {
 				parsed.Record.Timestamp = due
-				err = decode(&parsed.Record, &r)
+				err = run.DecodeInto(&r, spec.Key, spec.Value, &parsed.Record)
 			}
 			if err != nil {
 				return s.Broken(err)
@@ -45,14 +44,12 @@ func Delay[K, V any](spec run.Input[K, V], until func(*run.Record[K, V]) time.Ti
 		var numbers timers.Sequence
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
 			due, err := run.TimestampOf(until(r))
-			if err == nil {
-				row, err = backlog.AppendRow(row[:0], in, &spec, r, 0)
-			}
-			if err == nil {
-				err = i.CheckRowSize(n.Store.Name, row)
-			}
 			if err != nil {
 				return in.Handle(err, r)
+			}
+			row, err = backlog.AppendRow(row[:0], n.Store.Name, in, &spec, r, 0)
+			if err != nil {
+				return in.Settle(err, r)
 			}
 			number, err := numbers.Take(s.Index)
 			if err != nil {

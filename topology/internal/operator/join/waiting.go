@@ -23,7 +23,6 @@ type WaitingJoin[K, V, T, R any] struct {
 type waitingJoiner[K, V, T, R any] struct {
 	*backlog.Queues
 	in        *run.Inlet
-	read      func(*backlog.Queued, *run.Record[K, V]) error
 	spec      *WaitingJoin[K, V, T, R]
 	ctx       plan.Context
 	node      *graph.Node
@@ -49,7 +48,6 @@ func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any
 			return nil
 		}
 	}
-	j.read = backlog.QueuedReader(j.Queues, spec.Input)
 	i.Register(j)
 	i.Timers.Add(j, n, 0)
 	i.Timers.AddByClock(wallLimit{j.Queues, spec.Wait.Milliseconds(), j.emitQueue}, n, i.NewClock(n, 0))
@@ -138,8 +136,8 @@ func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (w
 	defer func(current plan.Stamp) { i.Stamp = current }(i.Stamp)
 	i.Stamp.Origin = max(i.Stamp.Origin, plan.Created) // downstream operators must allow for the wait when they judge lateness
 	for ; w != nil; giveUp = false {
-		if err := j.read(w, &j.waiting); err != nil {
-			return false, err
+		if err := run.DecodeInto(&j.waiting, j.spec.Key, j.spec.Value, &w.Record); err != nil {
+			return false, run.Broken(i, j.node.Name, err)
 		}
 		i.Stamp.Redriven = w.Stamp.Redriven
 		i.Stamp.Letter = w.Stamp.Letter
@@ -192,8 +190,7 @@ func (j *waitingJoiner[K, V, T, R]) Due() (int64, error) {
 	if w == nil {
 		return run.Never, err
 	}
-	arrival, _ := w.Arrival()
-	return j.deadline(arrival), nil
+	return j.deadline(w.Stamp.Time), nil
 }
 
 // Fire implements run.TimerQueue.
@@ -222,8 +219,7 @@ func (l wallLimit) Due() (int64, error) {
 	if w == nil {
 		return run.Never, err
 	}
-	_, arrival := w.Arrival()
-	return arrival + l.waitMS, nil
+	return w.WallTime + l.waitMS, nil
 }
 
 func (l wallLimit) Fire() error {

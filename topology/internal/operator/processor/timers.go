@@ -36,7 +36,6 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 	byKey := timers.KeyedIndex{Index: s.Index}
 	return &timerTable{s, n.Store.Name, byKey, func(context any, c *Context, processor *graph.Node, policy plan.Policy) {
 		var in *run.Inlet
-		decode := run.NewDecoder(t.Key, t.Value)
 		call := func(r *run.Record[K, V]) (err error) {
 			if i.Ctx.Isolating() { // only then do downstream operators catch their own panics, so this one is ours
 				defer plan.Catch(&err)
@@ -61,7 +60,7 @@ func (t *Timers[C, K, V]) open(i *run.Instance, n *graph.Node) any {
 				i.Stamp = i.Time.WithKey(i.Stamp, string(id))
 			}
 			var r run.Record[K, V]
-			if err := decode(&plan.Record{Timestamp: due, Key: id, Value: fieldOf(row)}, &r); err != nil {
+			if err := run.DecodeInto(&r, t.Key, t.Value, &plan.Record{Timestamp: due, Key: id, Value: fieldOf(row)}); err != nil {
 				return s.Broken(err)
 			}
 			return fire(&r)

@@ -19,7 +19,6 @@ type Backlog[K, V any] struct {
 	spec      run.Input[K, V]
 	storeName string
 	store     plan.Store
-	decode    func(*plan.Record, *run.Record[K, V]) error
 	// All lists every *Waiter in arrival order. Waiters that aren't stored yet are at the end.
 	All list.List
 	// Queues indexes the waiters by encoded key. Records with a null key aren't in any queue.
@@ -35,15 +34,10 @@ type Backlog[K, V any] struct {
 
 // Waiter is a record in a backlog.
 type Waiter struct {
+	Arrival
 	sequence uint64
-	// WallTime is when the record started waiting. The result of an upstream call inherits that call's WallTime.
-	WallTime int64
-	// Stamp is the stamp that the result will carry. watermark is the input watermark when the record arrived.
-	Stamp     plan.Stamp
-	watermark int64
-	Redrives  int
-	keyed     bool
-	Raw       string // the bytes of the key
+	keyed    bool
+	Raw      string // the bytes of the key
 	// row is the encoded record, or nil once it has been written to the store.
 	row     []byte
 	element *list.Element
@@ -60,7 +54,7 @@ type waitQueue struct{ First, last *Waiter }
 func New[K, V any](i *run.Instance, n *graph.Node, spec run.Input[K, V]) *Backlog[K, V] {
 	return &Backlog[K, V]{
 		In: run.NewInlet(i, n, run.Erase(spec)), spec: spec,
-		storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name), decode: run.NewDecoder(spec.Key, spec.Value),
+		storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name),
 		Queues: map[string]waitQueue{}, share: i.CacheShare(), watermark: plan.NoTime,
 	}
 }
@@ -69,12 +63,9 @@ func (b *Backlog[K, V]) broken(err error) error { return run.Broken(b.In.I, b.In
 
 // Add adds a record. It returns a [run.RecordError] if the store cannot keep it.
 func (b *Backlog[K, V]) Add(r *run.Record[K, V]) (w *Waiter, err error) {
-	b.buf, err = AppendRow(b.buf[:0], b.In, &b.spec, r, b.watermark)
+	b.buf, err = AppendRow(b.buf[:0], b.storeName, b.In, &b.spec, r, b.watermark)
 	if err != nil {
-		return nil, run.RecordError{Err: err}
-	}
-	if err := b.In.I.CheckRowSize(b.storeName, b.buf); err != nil {
-		return nil, run.RecordError{Err: err}
+		return nil, err
 	}
 	parsed, err := ParseRow(b.buf)
 	if err != nil {
@@ -91,10 +82,7 @@ func (b *Backlog[K, V]) Add(r *run.Record[K, V]) (w *Waiter, err error) {
 }
 
 func (b *Backlog[K, V]) enqueue(sequence uint64, r *Row) *Waiter {
-	w := &Waiter{
-		sequence: sequence, WallTime: r.wallTime, Stamp: r.Stamp, watermark: r.watermark, Redrives: r.redrives,
-		keyed: r.Record.Key != nil, Raw: string(r.Record.Key),
-	}
+	w := &Waiter{Arrival: r.Arrival, sequence: sequence, keyed: r.Record.Key != nil, Raw: string(r.Record.Key)}
 	w.element = b.All.PushBack(w)
 	if !w.keyed {
 		return w
@@ -134,7 +122,7 @@ func (b *Backlog[K, V]) Read(w *Waiter, r *run.Record[K, V]) (err error) {
 	if err != nil {
 		return b.broken(err)
 	}
-	return b.broken(b.decode(&b.parsed.Record, r))
+	return b.broken(run.DecodeInto(r, b.spec.Key, b.spec.Value, &b.parsed.Record))
 }
 
 // Remove removes a record, which must be first in line for its key.

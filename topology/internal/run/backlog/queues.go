@@ -17,7 +17,6 @@ import (
 //	| 'k' | key |               ->  | number of its first record (8) | number of its last record (8) |
 //	| 'n' | number (8) | key |  ->  | number of the next record with the same key (8) |
 type Queues struct {
-	i         *run.Instance
 	storeName string
 	index     *timers.Index
 	numbers   timers.Sequence
@@ -34,35 +33,21 @@ type Queued struct {
 // Key returns the record's encoded key.
 func (w *Queued) Key() []byte { return w.Record.Key }
 
-// Arrival returns the turn time and the wall time at which the record arrived.
-func (w *Queued) Arrival() (time, wallTime int64) { return w.Stamp.Time, w.wallTime }
-
 // NewQueues returns the queues in the store of a node.
 func NewQueues(i *run.Instance, n *graph.Node) *Queues {
-	return &Queues{i: i, storeName: n.Store.Name, index: timers.NewIndex(i, n.Name, n.Store.Name)}
+	return &Queues{storeName: n.Store.Name, index: timers.NewIndex(i, n.Name, n.Store.Name)}
 }
 
 // Enqueue adds a record, which must have a key. It returns a [run.RecordError] if the store cannot keep it.
 func Enqueue[K, V any](q *Queues, in *run.Inlet, spec *run.Input[K, V], r *run.Record[K, V]) error {
-	row, err := AppendRow(nil, in, spec, r, plan.NoTime)
+	row, err := AppendRow(nil, q.storeName, in, spec, r, plan.NoTime)
 	if err != nil {
-		return run.RecordError{Err: err}
+		return err
 	}
 	return q.add(row)
 }
 
-// QueuedReader returns the function that decodes a waiting record.
-func QueuedReader[K, V any](q *Queues, spec run.Input[K, V]) func(*Queued, *run.Record[K, V]) error {
-	decode := run.NewDecoder(spec.Key, spec.Value)
-	return func(w *Queued, r *run.Record[K, V]) error {
-		return q.index.Broken(decode(&w.Record, r))
-	}
-}
-
 func (q *Queues) add(row []byte) error {
-	if err := q.i.CheckRowSize(q.storeName, row); err != nil {
-		return run.RecordError{Err: err}
-	}
 	parsed, err := ParseRow(row)
 	if err != nil {
 		return q.index.Broken(err)

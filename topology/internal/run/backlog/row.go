@@ -26,26 +26,37 @@ var errRow = errors.New("the stored row of a waiting record is missing or trunca
 
 // Row is a parsed row. Record aliases the bytes that were parsed.
 type Row struct {
-	wallTime, watermark int64
-	// Stamp is the record's position in the processing order when it arrived. See [run.EventTime.Branch].
-	Stamp    plan.Stamp
-	Record   plan.Record
-	redrives int
+	Arrival
+	Record plan.Record
+}
+
+// Arrival describes the moment at which a record began to wait.
+type Arrival struct {
+	// WallTime is when the record started waiting. The result of an upstream call inherits that call's WallTime.
+	WallTime int64
+	// Stamp is the record's position in the processing order, see [run.EventTime.Branch]. watermark is the input watermark.
+	Stamp     plan.Stamp
+	watermark int64
+	Redrives  int
 }
 
 // AppendRow encodes a newly arrived record and appends it to row. If the record is the result of a call, it keeps the
-// wall time at which it started waiting for that call.
-func AppendRow[K, V any](row []byte, in *run.Inlet, spec *run.Input[K, V], r *run.Record[K, V], watermark int64) (_ []byte, err error) {
+// wall time at which it started waiting for that call. The error is a [run.RecordError] if the named store cannot keep the row.
+func AppendRow[K, V any](row []byte, store string, in *run.Inlet, spec *run.Input[K, V], r *run.Record[K, V], watermark int64) (_ []byte, err error) {
 	for _, n := range [...]int64{cmp.Or(in.I.CallingSince, in.I.Ctx.WallTime()), watermark, r.Time.UnixMilli()} {
 		row = binary.BigEndian.AppendUint64(row, uint64(n))
 	}
 	if row, err = AppendField(row, spec.Key, r.Key, in.NoKey(r)); err != nil {
-		return nil, run.Wrap("key", err)
+		return nil, run.RecordError{Err: run.Wrap("key", err)}
 	}
 	if row, err = AppendField(row, spec.Value, r.Value, in.NoValue(r)); err != nil {
-		return nil, run.Wrap("value", err)
+		return nil, run.RecordError{Err: run.Wrap("value", err)}
 	}
-	return appendHeaders(row, plan.WithRedrives(in.I.Traced(r.Headers), in.I.Redrive.Count()), in.I.Time.Branch(), r.Time.UnixMilli()), nil
+	row = appendHeaders(row, plan.WithRedrives(in.I.Traced(r.Headers), in.I.Redrive.Count()), in.I.Time.Branch(), r.Time.UnixMilli())
+	if err := in.I.CheckRowSize(store, row); err != nil {
+		return nil, run.RecordError{Err: err}
+	}
+	return row, nil
 }
 
 func appendHeaders(row []byte, headers []plan.Header, stamp plan.Stamp, timestamp int64) []byte {
@@ -71,7 +82,7 @@ func ParseRow(row []byte) (r Row, err error) {
 		return r, errRow
 	}
 	number := func(j int) int64 { return int64(binary.BigEndian.Uint64(row[8*j:])) }
-	r.wallTime = number(0)
+	r.WallTime = number(0)
 	r.watermark = number(1)
 	r.Record.Timestamp = number(2)
 	rest := row[rowHeader:]
@@ -96,7 +107,7 @@ func ParseRow(row []byte) (r Row, err error) {
 		return r, errRow
 	}
 	r.Stamp = plan.StampOf(&r.Record)
-	r.Record.Headers, r.redrives = plan.CutRedrives(plan.WithoutStamp(r.Record.Headers))
+	r.Record.Headers, r.Redrives = plan.CutRedrives(plan.WithoutStamp(r.Record.Headers))
 	return r, nil
 }
 
