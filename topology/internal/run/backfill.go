@@ -39,9 +39,6 @@ const longestCursor = 200
 
 // Backfill implements plan.Processor.
 func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int, next []byte, err error) {
-	if b.CopiesTo != "" {
-		return copyRows(i.Ctx.Store(b.CopiesTo), i.Ctx.Store(b.Previous.Name), from, limit)
-	}
 	if b.Collected != nil {
 		return i.collectedSinks[b.Store].send(from, limit)
 	}
@@ -51,7 +48,7 @@ func (i *Instance) Backfill(b *plan.Backfill, from []byte, limit int) (rows int,
 	return i.scan(b, from, limit)
 }
 
-// scan is [Instance.Backfill] for a table's rows.
+// scan is [Instance.Backfill] for a store's rows.
 func (i *Instance) scan(b *plan.Backfill, from []byte, limit int) (rows int, next []byte, err error) {
 	var table RowSource
 	i.backfill = make([]route, len(i.nodes.byID))
@@ -74,7 +71,7 @@ func (i *Instance) scan(b *plan.Backfill, from []byte, limit int) (rows int, nex
 			i.Repeating = b.Corrects != "" && n.Emits == prop.Rows
 		}
 	}
-	if table == nil {
+	if table == nil && b.CopiesTo == "" {
 		return 0, nil, fmt.Errorf("store %q cannot pass its rows to new operators, which is a bug in Leat: please report it", b.Store)
 	}
 	precedesInput := b.Corrects == "" && !i.Correcting
@@ -98,6 +95,8 @@ func (i *Instance) scan(b *plan.Backfill, from []byte, limit int) (rows int, nex
 		return false
 	}
 	switch {
+	case b.CopiesTo != "":
+		err = copyRows(i.Ctx.Store(b.CopiesTo), i.Ctx.Store(b.Previous.Name), from, stop)
 	case b.Resend != nil:
 		err = i.resendWindows(table.(WindowSource), b, from, stop)
 	case b.Previous != nil:

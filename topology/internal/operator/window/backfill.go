@@ -6,7 +6,6 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -18,16 +17,15 @@ import (
 // stored row is never older than the output's.
 type storedWindows struct {
 	stores.Rows
-	windows  aggregate.Windows
-	sessions bool
-	node     *graph.Node
-	clock    *stores.EventClock
+	windows aggregate.Windows
+	node    *graph.Node
+	clock   *stores.EventClock
 	// emit leaves out incomplete windows, and emitAny doesn't.
 	emit, emitAny stores.Emitter
 }
 
 func registerStoredWindows(i *run.Instance, n *graph.Node, w aggregate.Windows, cells *stores.CellType, clock *stores.EventClock, emit stores.Emitter) {
-	i.AddRowSource(n, &storedWindows{stores.NewRows(i, n, cells, 0), w, n.Store.Kind == state.Session, n, clock, stores.WithoutPartial(i, n, emit), emit})
+	i.AddRowSource(n, &storedWindows{stores.NewRows(i, n, cells, 0), w, n, clock, stores.WithoutPartial(i, n, emit), emit})
 }
 
 // EmitRows implements [run.RowSource].
@@ -70,16 +68,12 @@ func (s *storedWindows) EmitDifferences(previous run.Previous, from []byte, stop
 	if s.node.KeepsClosed { // the older windows are only for keyed outputs
 		from = s.skipExpired(from, before.Actual-s.windows.Retention)
 	}
-	return stores.Differences{Rows: &s.Rows, Previous: previous, Split: s.split, Emit: s.emit}.EmitFrom(from, stop)
+	return s.EachPair(previous, from, stop, s.DifferenceEmitter(s.split, s.emit))
 }
 
 // clockOf reads the clock row of the operator's store, or of its predecessor.
 func (s *storedWindows) clockOf(store plan.Store) (stores.ClockRow, error) {
-	key := statekey.WindowKey(nil, stores.ClockRowStart, nil)
-	if s.sessions {
-		key = statekey.WindowKey(key, stores.ClockRowStart, nil)
-	}
-	clock, _, err := stores.ReadClockRow(store, key)
+	clock, _, err := stores.ReadClockRow(store, s.clock.Key)
 	return clock, s.Broken(err)
 }
 
@@ -93,7 +87,7 @@ func (s *storedWindows) skipExpired(from []byte, cutoff int64) []byte {
 
 // firstKept returns the smallest time prefix that an unexpired store key can have at the given cutoff.
 func (s *storedWindows) firstKept(cutoff int64) int64 {
-	if s.sessions || s.windows.Sliding {
+	if s.hasSpans() {
 		return max(0, cutoff)
 	}
 	return max(0, cutoff+1)
@@ -101,7 +95,7 @@ func (s *storedWindows) firstKept(cutoff int64) int64 {
 
 // split parses a store key into a window and a record key. It returns false for the clock row.
 func (s *storedWindows) split(key []byte) (w run.Window, raw []byte, isWindow bool) {
-	if s.sessions {
+	if s.windows.Sessions {
 		w.Start, w.End, raw, isWindow = statekey.SplitSessionKey(key)
 		return w, raw, isWindow && w.Start >= 0 && w.End >= 0
 	}

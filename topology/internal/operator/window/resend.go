@@ -51,7 +51,7 @@ func (s *storedWindows) Resend(r *run.Resender, previous plan.Store, from []byte
 
 // areSameWindow implements [run.Resender.AreSameWindow]. A session's key changes as it grows, but one key's sessions never overlap.
 func (s *storedWindows) areSameWindow(a, b []byte) bool {
-	if !s.sessions {
+	if !s.windows.Sessions {
 		return bytes.Equal(a, b)
 	}
 	first, firstKey, _ := s.split(a)
@@ -68,7 +68,7 @@ func (s *storedWindows) isOpen(w run.Window) bool {
 	return s.closes(w) > s.clock.Time
 }
 
-func (s *storedWindows) hasSpans() bool { return s.sessions || s.windows.Sliding }
+func (s *storedWindows) hasSpans() bool { return s.windows.Sessions || s.windows.Sliding }
 
 // closes returns the event time at which a window closes.
 func (s *storedWindows) closes(w run.Window) int64 {

@@ -36,29 +36,16 @@ func (v *versions) EmitRows(from []byte, stop func(key []byte) bool) error {
 // or nil to skip the row.
 func (c *KeyValueCache) emitRows(from []byte, stop func([]byte) bool, decode func(to AnyCell, key, row []byte) ([]byte, int64, error)) error {
 	cell := c.Cells.NewEntry().Cell
-	rows := rowCursor{store: c.Store, from: from}
-	for {
-		if err := rows.fill(); err != nil {
+	return c.EachPair(nil, from, stop, func(key, _, row []byte) error {
+		raw, timestamp, err := decode(cell, key, row)
+		if err != nil || raw == nil || c.leaveToFlush(raw) {
 			return c.Broken(err)
-		}
-		key, found := leastKey(&rows)
-		if !found || stop(key) {
-			return nil
-		}
-		raw, timestamp, err := decode(cell, key, rows.take(key))
-		if err != nil {
-			return c.Broken(err)
-		}
-		if raw == nil || c.leaveToFlush(raw) {
-			continue
 		}
 		if err := c.Cells.DecodeKey(cell, raw); err != nil {
 			return c.Broken(run.Wrap("stored key", err))
 		}
-		if err := c.emitRow(cell, run.Window{}, true, timestamp); err != nil {
-			return err
-		}
-	}
+		return c.emitRow(cell, run.Window{}, true, timestamp)
+	})
 }
 
 // leaveToFlush reports whether a key has a cached update, and if so, makes sure that the next flush emits the key even

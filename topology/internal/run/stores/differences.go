@@ -21,27 +21,7 @@ func (c *KeyValueCache) emitDifferences(previous run.Previous, after rowCursor, 
 	wholeKey := func(key []byte) (run.Window, []byte, bool) {
 		return run.Window{}, run.NotNil(key), !c.leaveToFlush(key)
 	}
-	return Differences{Rows: &c.Rows, Split: wholeKey, Emit: c.emitRow}.emitBetween(before, after, stop)
-}
-
-// Differences emits the rows in which a table differs from its store before a rebuild. It compares bytes, because the
-// program may no longer be able to decode the previous rows.
-type Differences struct {
-	*Rows
-	Previous plan.Store
-	// Split returns the window and the user's key in a store key, or false for a row that must be skipped.
-	Split func(key []byte) (_ run.Window, raw []byte, isRow bool)
-	Emit  Emitter
-}
-
-// EmitFrom emits the differences in key order, starting at from, until stop returns true.
-func (d Differences) EmitFrom(from []byte, stop func(key []byte) bool) error {
-	return d.emitBetween(rowCursor{store: d.Previous, from: from}, rowCursor{store: d.Store, from: from}, stop)
-}
-
-func (d Differences) emitBetween(before, after rowCursor, stop func(key []byte) bool) error {
-	cell := d.Cells.NewEntry().Cell
-	return d.merge(before, after, stop, func(key, was, now []byte) error { return d.emitOne(cell, key, was, now) })
+	return c.merge(before, after, stop, c.DifferenceEmitter(wholeKey, c.emitRow))
 }
 
 // EachPair visits each key in the store or in previous, which may be nil. A missing row is nil.
@@ -79,36 +59,42 @@ func LatestTimestamp(was, now []byte) (timestamp int64, err error) {
 	return timestamp, nil
 }
 
-// emitOne emits a key's row or its removal, unless the value is unchanged. A missing row is nil.
-func (d Differences) emitOne(cell AnyCell, key, was, now []byte) error {
-	if was == nil && now == nil {
-		return nil
-	}
-	window, raw, isRow := d.Split(key)
-	if !isRow {
-		return nil
-	}
-	timestamp, err := LatestTimestamp(was, now)
-	if err != nil {
-		return d.Broken(err)
-	}
-	if was != nil && now != nil && d.Cells.isSame(was[TimestampSize:], now[TimestampSize:]) {
-		return nil
-	}
-	err = d.Cells.DecodeKey(cell, raw)
-	if err != nil && now == nil { // the program's own serde may have changed its encoding
-		d.I.Ctx.Warn(d.Operator, fmt.Errorf("the output keeps an outdated row, which you must delete by hand, because its key %q can't be decoded: %w", raw, err))
-		return nil
-	}
-	if err != nil {
-		return d.Broken(run.Wrap("stored key", err))
-	}
-	if now != nil {
-		if _, err := d.Decode(cell, now); err != nil {
-			return d.Broken(err)
+// DifferenceEmitter returns a visitor for [Rows.EachPair] that emits a key's row or its removal, unless the value is the same
+// as before the rebuild. It compares bytes, because the program may no longer be able to decode the previous rows.
+//
+// split returns the window and the user's key in a store key, or false for a row that must be skipped.
+func (r *Rows) DifferenceEmitter(split func(key []byte) (run.Window, []byte, bool), emit Emitter) func(key, was, now []byte) error {
+	cell := r.Cells.NewEntry().Cell
+	return func(key, was, now []byte) error {
+		if was == nil && now == nil {
+			return nil
 		}
+		window, raw, isRow := split(key)
+		if !isRow {
+			return nil
+		}
+		timestamp, err := LatestTimestamp(was, now)
+		if err != nil {
+			return r.Broken(err)
+		}
+		if was != nil && now != nil && r.Cells.isSame(was[TimestampSize:], now[TimestampSize:]) {
+			return nil
+		}
+		err = r.Cells.DecodeKey(cell, raw)
+		if err != nil && now == nil { // the program's own serde may have changed its encoding
+			r.I.Ctx.Warn(r.Operator, fmt.Errorf("the output keeps an outdated row, which you must delete by hand, because its key %q can't be decoded: %w", raw, err))
+			return nil
+		}
+		if err != nil {
+			return r.Broken(run.Wrap("stored key", err))
+		}
+		if now != nil {
+			if _, err := r.Decode(cell, now); err != nil {
+				return r.Broken(err)
+			}
+		}
+		return emit(cell, window, now != nil, timestamp)
 	}
-	return d.Emit(cell, window, now != nil, timestamp)
 }
 
 // rowCursor reads a store in key order, one chunk at a time.
