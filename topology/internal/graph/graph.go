@@ -456,25 +456,16 @@ func (g *Graph) SourceIndexes(part *SubTopology, n *Node, inputs func(*Node) []i
 }
 
 // SourcesOf returns the sources and repartitions whose records reach a node within its sub-topology.
-func (g *Graph) SourcesOf(id int) []int {
-	var found []int
-	seen := map[int]bool{}
-	var visit func(id int)
-	visit = func(id int) {
-		for _, input := range g.Nodes[id].Inputs {
-			if seen[input] {
-				continue
-			}
-			seen[input] = true
-			if role := g.Nodes[input].Role; role == prop.Source || role == prop.Repartition {
-				found = append(found, input)
-				continue
-			}
-			visit(input)
+func (g *Graph) SourcesOf(id int) (sources []int) {
+	walk.From(g.Nodes[id].Inputs, func(input int) []int {
+		n := g.Nodes[input]
+		if n.Role == prop.Source || n.Role == prop.Repartition {
+			sources = append(sources, input)
+			return nil
 		}
-	}
-	visit(id)
-	return found
+		return n.Inputs
+	})
+	return sources
 }
 
 // BorrowsValues reports whether a node's input values may share memory with state that changes in place. For example, a

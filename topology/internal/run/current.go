@@ -70,8 +70,6 @@ func (p *Partial) isFor(operator string) bool { return p.operator == operator }
 type Redrive struct {
 	// operator is the node that failed.
 	operator int
-	// path is the set of nodes from the entry point to the failed operator, inclusive.
-	path map[int]bool
 	// elements maps each one-to-many node on the path, such as a FlatMap, to the index of the output that failed.
 	elements map[int]int
 	// redrives is the number of times the record has been redriven, including this time.

@@ -36,7 +36,7 @@ func (f *failure) deadLetter() *plan.Record {
 	l.add(plan.HeaderOperator, f.Operator)
 	l.add(plan.HeaderError, shorten(f.err.Error(), longestError))
 	l.addNumber(plan.HeaderPartition, int64(i.Ctx.Task().Partition))
-	var path map[int]bool
+	var path []int
 	knowsSource := i.record != nil && !f.lags
 	if knowsSource {
 		from := i.part.Sources[i.source]
@@ -71,7 +71,7 @@ func (f *failure) deadLetter() *plan.Record {
 }
 
 // addPath adds the headers needed to redrive a dead letter from its source.
-func (f *failure) addPath(l *deadLetter, path map[int]bool) {
+func (f *failure) addPath(l *deadLetter, path []int) {
 	l.addNumber(plan.HeaderRedrives, int64(f.I.Redrive.Count()))
 	var elements []string
 	for _, n := range multipliers(f.I.nodes, path, f.node) {

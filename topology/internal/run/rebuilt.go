@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 )
 
 // Suppose that an order feeds a total and an output stream, and fails in generation 3 of the app. Generation 4 fixes the
@@ -43,9 +44,9 @@ func (r redriver) doubts() (doubts []string) {
 		// stateful names an operator on the way whose state the record changes, or is "".
 		stateful string
 	}
-	for next, j := []visit{{node: r.Redrive.operator}}, 0; j < len(next); j++ {
-		n := r.Graph.Nodes[next[j].node]
-		stateful := next[j].stateful
+	walk.From([]visit{{node: r.Redrive.operator}}, func(at visit) (next []visit) {
+		n := r.Graph.Nodes[at.node]
+		stateful := at.stateful
 		if rebuilt := r.recomputed(n.ID); rebuilt.HasRead(r.Redrive.letter) {
 			if rebuilt.Doubt != "" {
 				doubts = append(doubts, rebuilt.Doubt)
@@ -54,20 +55,19 @@ func (r redriver) doubts() (doubts []string) {
 				doubts = append(doubts, fmt.Sprintf("operator %q was rebuilt as if operator %q had already received the record: "+
 					"if their results disagree, raise the topology.Version of %[2]q", n.Name, stateful))
 			}
-			continue
+			return nil
 		}
 		if slices.Contains(r.Redrive.failedAt, n.ID) {
-			continue
+			return nil
 		}
 		if n.State == prop.FromInputs {
 			stateful = n.Name
 		}
 		for _, reader := range r.Graph.Receivers(n.ID) {
-			if v := (visit{reader.ID, stateful}); !slices.Contains(next, v) {
-				next = append(next, v)
-			}
+			next = append(next, visit{reader.ID, stateful})
 		}
-	}
+		return next
+	})
 	return doubts
 }
 

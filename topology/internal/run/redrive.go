@@ -124,13 +124,13 @@ func (r redriver) enterSource(source int, record *plan.Record, about map[string]
 	if err != nil {
 		return nil, fmt.Errorf("the headers of the dead letter are damaged: %w", err)
 	}
-	redrive.path = r.pathTo(redrive.operator, r.part.Sources[source])
-	if redrive.path == nil {
+	path := r.pathTo(redrive.operator, r.part.Sources[source])
+	if path == nil {
 		return nil, fmt.Errorf("operator %q, which failed on the record before, does not get the records of this topic any more, "+
 			"or only through operators that would count the record twice: redrive it with the earlier version of the program", about[plan.HeaderOperator])
 	}
 	redrive.elements = map[int]int{}
-	several := multipliers(r.nodes, redrive.path, redrive.operator)
+	several := multipliers(r.nodes, path, redrive.operator)
 	elements := strings.FieldsFunc(string(about[plan.HeaderElement]), func(r rune) bool { return r == ',' })
 	if isInOtherTask := !slices.Contains(r.part.Nodes, redrive.operator); isInOtherTask && len(elements) > len(several) {
 		return nil, errors.New("only one of the record's elements has failed, but the operator that splits the record now runs " +
@@ -148,10 +148,7 @@ func (r redriver) enterSource(source int, record *plan.Record, about map[string]
 func (r redriver) enterInput(record *plan.Record, about map[string][]byte) (process func() (int, error), err error) {
 	redrive := r.Redrive
 	input := r.entries[string(about[plan.HeaderInput])]
-	if input != nil {
-		redrive.path = r.pathTo(redrive.operator, input.node)
-	}
-	if redrive.path == nil {
+	if input == nil || r.pathTo(redrive.operator, input.node) == nil {
 		return nil, fmt.Errorf("the input %q, at which the record failed before, is gone or runs in other tasks now: "+
 			"redrive the record with the earlier version of the program", about[plan.HeaderInput])
 	}
@@ -222,38 +219,27 @@ func isStateless(n *graph.Node) bool { return n.State == prop.Stateless }
 // a record through unseen if necessary. See [Instance.HasPassed].
 func canBePassed(n *graph.Node) bool { return isStateless(n) || n.Past == prop.OwnResults }
 
-// pathTo returns the set of nodes between from and operator, inclusive. It returns nil if there is no such path, if a node
+// pathTo returns the nodes between from and operator, inclusive. It returns nil if there is no such path, if a node
 // before the operator can't be passed, or if a record can't safely take the path twice.
-func (r redriver) pathTo(operator, from int) map[int]bool {
-	path := map[int]bool{from: true}
-	var visit func(id int)
-	visit = func(id int) {
-		if _, visited := path[id]; visited {
-			return
-		}
-		path[id] = false
-		for _, input := range r.Graph.Nodes[id].Flows() {
-			visit(input)
-			if path[input] {
-				path[id] = true
-			}
-		}
+func (r redriver) pathTo(operator, from int) []int {
+	inputs := func(id int) []int { return r.Graph.Nodes[id].Flows() }
+	upstream := walk.From([]int{operator}, inputs)
+	path := walk.From([]int{from}, func(sender int) []int {
+		return slices.DeleteFunc(slices.Clone(upstream), func(id int) bool { return !slices.Contains(inputs(id), sender) })
+	})
+	isObstacle := func(id int) bool {
+		n := r.Graph.Nodes[id]
+		return id != operator && !(canBePassed(n) && r.canRepeat(n, path))
 	}
-	visit(operator)
-	if !path[operator] {
+	if !slices.Contains(path, operator) || slices.ContainsFunc(path, isObstacle) {
 		return nil
-	}
-	for id, onPath := range path {
-		if n := r.Graph.Nodes[id]; onPath && id != operator && !(canBePassed(n) && r.canRepeat(n, path)) {
-			return nil
-		}
 	}
 	return path
 }
 
 // canRepeat reports whether n can process a record again and deliver it exactly once, only to the failed operator.
 // That isn't possible if n is a processor (which may emit any number of records), or if the path forks after n.
-func (r redriver) canRepeat(n *graph.Node, path map[int]bool) bool {
+func (r redriver) canRepeat(n *graph.Node, path []int) bool {
 	own := r.nodes.byID[n.ID]
 	isProcessor := isStateless(n) && own != nil && len(own.stateful) > 0
 	if isProcessor || r.Tables[n.ID] != nil {
@@ -263,7 +249,7 @@ func (r redriver) canRepeat(n *graph.Node, path map[int]bool) bool {
 	onPath := 0
 	for _, reader := range readers {
 		for _, input := range r.Graph.Nodes[reader].Flows() {
-			if path[reader] && input == n.ID {
+			if slices.Contains(path, reader) && input == n.ID {
 				onPath++
 			}
 		}
@@ -272,9 +258,9 @@ func (r redriver) canRepeat(n *graph.Node, path map[int]bool) bool {
 }
 
 // multipliers returns the one-to-many nodes on the path to an operator, in topological order.
-func multipliers(all nodes, path map[int]bool, operator int) (several []*node) {
+func multipliers(all nodes, path []int, operator int) (several []*node) {
 	for _, n := range all.ordered {
-		if n.element != nil && path[n.ID] && n.ID != operator {
+		if n.element != nil && slices.Contains(path, n.ID) && n.ID != operator {
 			several = append(several, n)
 		}
 	}
