@@ -134,7 +134,9 @@ func (g *globalTables) readAgain(ctx context.Context, name string, cause error) 
 			delete(g.feeds, p)
 		}
 	}
-	g.tables[name].BeginAnew()
+	if err := g.tables[name].BeginAnew(); err != nil {
+		return err
+	}
 	return g.read(ctx, name)
 }
 

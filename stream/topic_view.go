@@ -227,8 +227,9 @@ func (f *follower) follow(ctx context.Context) {
 			if !pause.For(ctx, wait) {
 				return
 			}
-			f.table.BeginAnew()
-			err = f.load(ctx)
+			if err = f.table.BeginAnew(); err == nil {
+				err = f.load(ctx)
+			}
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package task
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -64,11 +63,7 @@ func (d *deploys) beginNextBackfill(generation int64) {
 func (t *Task) startBackfills() {
 	d := &t.deploys
 	d.current = d.committed
-	d.backfills = nil
 	deployment := t.cfg.Deployment
-	if deployment == nil {
-		return
-	}
 	isFinished := func(b plan.Backfill) bool { return b.Generation <= d.current.Backfilled }
 	isInProgress := func(b plan.Backfill) bool { return b.ID() == d.current.Table }
 	d.backfills = slices.DeleteFunc(deployment.BackfillsIn(t.cfg.Sub, t.cfg.ID.Partition), isFinished)
@@ -168,9 +163,7 @@ func (t *Task) backfill(budget int) (rows int, err error) {
 }
 
 // Deployment implements plan.Context.
-func (c taskContext) Deployment() *plan.Deployment {
-	return cmp.Or(c.t.cfg.Deployment, &plan.Deployment{})
-}
+func (c taskContext) Deployment() *plan.Deployment { return c.t.cfg.Deployment }
 
 // HasBackfill implements plan.Context.
 func (c taskContext) HasBackfill(store string) bool {

@@ -102,8 +102,5 @@ func (t *Task) Finish(work plan.Work, result error) (err error) {
 	defer t.recoverTo(&err)
 	t.calls.finish(work, result)
 	defer func() { t.calls.finished = pendingCall{} }()
-	if err := work.Finish(result); err != nil {
-		return t.wrap(err)
-	}
-	return nil
+	return t.wrap(work.Finish(result))
 }

@@ -51,7 +51,7 @@ type Config struct {
 	ID  plan.TaskID
 	// Partitions has each source topic's partition count. The task skips sources that lack its partition.
 	Partitions []int32
-	// TopicIDs has each source topic's ID, or is nil if the IDs are unknown.
+	// TopicIDs has each source topic's ID, which is zero if it is unknown.
 	TopicIDs [][16]byte
 	// Outputs has one output for each sink, in the order of Sub.Sinks.
 	Outputs []Output
@@ -63,24 +63,23 @@ type Config struct {
 	PartitionOf func(key []byte, n int32) int32
 	// WallTime returns the current time in milliseconds since the epoch.
 	WallTime func() int64
-	// Progress returns what the latest offset snapshot shows about the sub-topology. If Progress is nil, no partition
-	// becomes idle, and ordered records wait for a quiet source indefinitely.
+	// Progress returns what the latest offset snapshot shows about the sub-topology.
 	Progress func() plan.Progress
 	// SortBytes limits the memory for sorting each source, or is 0 for no limit. Further records go to Spill, which
 	// defaults to a [MemorySpill].
 	SortBytes int
 	Spill     Spill
-	// OutOfOrder is called for each record from an ordered source that is processed after a later record. It can be nil.
+	// OutOfOrder is called for each record from an ordered source that is processed after a later record.
 	OutOfOrder func(topic string)
 	// CacheBytes is the size of the write-back caches of all operators together.
 	CacheBytes int
 	// Dropped is called for each record that an operator drops.
 	Dropped func(operator string, reason plan.DropReason, err error)
-	// Warn is called for problems that do not stop an operator. It can be nil.
+	// Warn is called for problems that do not stop an operator.
 	Warn func(operator string, err error)
-	// Interrupt makes Process return after the current record. If it is nil, nothing interrupts Process.
+	// Interrupt makes Process return after the current record.
 	Interrupt *atomic.Bool
-	// RowSize returns the size of a row in a changelog, see [plan.Context]. If it is nil, there is no limit.
+	// RowSize returns the size of a row in a changelog, see [plan.Context].
 	RowSize func(store string, row []byte) (size, limit int)
 	// Call receives the operators' asynchronous calls. The owner runs them and passes their results to Finish. It
 	// discards unfinished calls before Rewind and Close.

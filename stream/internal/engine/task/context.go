@@ -122,9 +122,7 @@ func (c taskContext) Dropped(operator string, reason plan.DropReason, err error)
 func (c taskContext) Failed(operator string, time, records int64) {
 	t := c.t
 	span := checkpoint.FailureSpan{Operator: checkpoint.SumOf(operator), First: time, Last: time, Count: records}
-	if t.cfg.Deployment != nil {
-		span.Generation = t.cfg.Deployment.Generation
-	}
+	span.Generation = t.cfg.Deployment.Generation
 	s := t.running
 	if s == nil { // a timer or a flush has come before the first record
 		s = t.merge.sources[0]
@@ -150,9 +148,6 @@ func (c taskContext) Attempts(behindStore bool) int {
 
 // RowSize implements plan.Context.
 func (c taskContext) RowSize(store string, row []byte) (size, limit int) {
-	if c.t.cfg.RowSize == nil {
-		return len(row), 0
-	}
 	return c.t.cfg.RowSize(store, row)
 }
 

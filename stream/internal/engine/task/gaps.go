@@ -70,9 +70,8 @@ func (t *Task) SkipCompacted(source int, from int64, isAccepted bool) error {
 
 // checkGaps returns an error if a source lacks records without which some results would be wrong, and not just missing.
 func (t *Task) checkGaps() error {
-	d := t.cfg.Deployment
 	for _, s := range t.merge.sources {
-		if d != nil && s.timeline.Gap.Kind != checkpoint.NoGap && slices.Contains(d.NeedsAllOf, s.topic) {
+		if s.timeline.Gap.Kind != checkpoint.NoGap && slices.Contains(t.cfg.Deployment.NeedsAllOf, s.topic) {
 			return &OvertakenError{Topic: s.topic, Partition: s.number, InRebuild: t.cfg.Cut != nil}
 		}
 	}
@@ -104,7 +103,7 @@ func (e *OvertakenError) Error() string {
 func (t *Task) incompleteUntil(s *source) map[string]int64 {
 	gap := s.timeline.Gap
 	d := t.cfg.Deployment
-	if gap.Kind <= checkpoint.BeforeFirst || d == nil || d.Incomplete == nil {
+	if gap.Kind <= checkpoint.BeforeFirst || d.Incomplete == nil {
 		return nil
 	}
 	stores := d.Incomplete(s.topic, gap.Until)
@@ -139,19 +138,18 @@ type gaps struct {
 // Began implements plan.Context.
 func (c taskContext) Began(store string) (time int64, found bool) {
 	time, found = c.t.gaps.until[store]
-	if d := c.t.cfg.Deployment; !found && d != nil {
-		time, found = d.Began[store]
+	if !found {
+		time, found = c.t.cfg.Deployment.Began[store]
 	}
 	return time, found
 }
 
 // skippedWindows lists the operators that still have open windows which they leave out, because input is gone.
 func (t *Task) skippedWindows() (skipped []symptom.SkippedWindows) {
-	d := t.cfg.Deployment
 	for i := range t.cfg.Sub.Operators {
 		o := &t.cfg.Sub.Operators[i]
 		_, wasOvertaken := t.gaps.until[o.Store]
-		wasTruncated := d != nil && slices.Contains(d.Truncated, o.Store)
+		wasTruncated := slices.Contains(t.cfg.Deployment.Truncated, o.Store)
 		if lacksInput := wasOvertaken || wasTruncated; o.Windows == nil || !lacksInput {
 			continue
 		}

@@ -96,11 +96,16 @@ func (g *Global) CaughtUp() {
 }
 
 // BeginAnew starts a new table for a topic that was deleted and created again. Readers see the old table until Replace.
-func (g *Global) BeginAnew() {
+func (g *Global) BeginAnew() error {
 	g.batch.Reset()
 	g.anew = true
 	g.rows = map[uint64]origin{}
 	g.deleted = map[uint64]origin{}
+	// The batch begins by deleting the old rows, so that readers switch in one step.
+	return g.engine.Scan(nil, nil, true, func(last, _ []byte) bool {
+		g.batch.DeleteBefore(append(bytes.Clone(last), 0))
+		return false
+	})
 }
 
 // Replace switches readers to the table built since BeginAnew. It does nothing if BeginAnew wasn't called.
@@ -108,24 +113,10 @@ func (g *Global) Replace() error {
 	if !g.anew {
 		return nil
 	}
-	var b state.Batch
-	err := g.engine.Scan(nil, nil, true, func(last, _ []byte) bool {
-		b.DeleteBefore(append(bytes.Clone(last), 0))
-		return false
-	})
-	if err != nil {
-		return err
-	}
-	for i := range g.batch.Len() {
-		if op, key, value := g.batch.Entry(i); op == state.OpPut {
-			b.Put(key, value)
-		} else {
-			b.Delete(key)
-		}
-	}
+	err := g.engine.Apply(&g.batch)
 	g.anew = false
 	g.batch = state.Batch{}
-	return g.engine.Apply(&b)
+	return err
 }
 
 // Reader returns a reader of the current table. It is safe for concurrent use.

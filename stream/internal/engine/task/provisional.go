@@ -89,10 +89,7 @@ func (t *Task) EmitOpen(p *Provisional) (err error) {
 	if err == nil {
 		err = operators.EmitOpen()
 	}
-	if err = errors.Join(err, operators.Close()); err != nil {
-		return t.wrap(err)
-	}
-	return nil
+	return t.wrap(errors.Join(err, operators.Close()))
 }
 
 // provisionalContext implements plan.ProvisionalContext for the temporary operators of [Task.EmitOpen].

@@ -110,10 +110,6 @@ type rebuild struct {
 	resting bool
 }
 
-// startRebuild resets the rebuild state for new operators. In a rebuild, they don't run until followCut has set their
-// bounds.
-func (t *Task) startRebuild() { t.rebuild = rebuild{resting: t.cfg.Cut != nil} }
-
 // followCut applies the latest cut, and wakes a resting task if it has work.
 func (t *Task) followCut() {
 	r := &t.rebuild

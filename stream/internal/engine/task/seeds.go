@@ -15,13 +15,7 @@ func (t *Task) reopenOperators() error {
 	if err := t.closeOperators(); err != nil {
 		return t.wrap(err)
 	}
-	processor, err := t.cfg.Sub.New(taskContext{t})
-	if err != nil {
-		return t.wrap(err)
-	}
-	t.processor = processor
-	t.startRebuild()
-	return nil
+	return t.openOperators()
 }
 
 // isInCopiedRows reports whether the copied stores already include one of the source's records. They include all records

@@ -57,18 +57,13 @@ func (t *Task) newSource(index int) *source {
 			drain:      &t.drain,
 			sortMemory: sortMemory{limit: t.cfg.SortBytes, spill: t.cfg.Spill},
 		},
-		exists:      t.cfg.ID.Partition < t.cfg.Partitions[index],
-		start:       -1,
-		committed:   checkpoint.Initial(),
-		rebuiltTurn: noTurn,
+		exists:    t.cfg.ID.Partition < t.cfg.Partitions[index],
+		start:     -1,
+		committed: checkpoint.Initial(),
+		topicID:   t.cfg.TopicIDs[index],
 	}
-	if index < len(t.cfg.TopicIDs) {
-		s.topicID = t.cfg.TopicIDs[index]
-	}
-	if d := t.cfg.Deployment; d != nil {
-		s.rebuiltTurn = d.Rebuilt.At(s.topic, int(s.number))
-		s.inFlight = d.InFlight[s.topic]
-	}
+	s.rebuiltTurn = t.cfg.Deployment.Rebuilt.At(s.topic, int(s.number))
+	s.inFlight = t.cfg.Deployment.InFlight[s.topic]
 	if spec.Timed {
 		s.times.Guards = spec.Guards
 	}

@@ -1,11 +1,11 @@
 package task
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
-	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/redact"
@@ -105,9 +105,7 @@ func New(cfg Config) (*Task, error) {
 	if len(cfg.Partitions) != len(sub.Sources) || len(cfg.Outputs) != len(sub.Sinks) || len(cfg.Stores) != len(sub.Stores) {
 		return nil, fmt.Errorf("task %s: Partitions, Outputs and Stores must match the sub-topology", cfg.ID)
 	}
-	if cfg.Interrupt == nil {
-		cfg.Interrupt = new(atomic.Bool)
-	}
+	cfg.Deployment = cmp.Or(cfg.Deployment, &plan.Deployment{})
 	if cfg.Spill == nil {
 		cfg.Spill = &MemorySpill{}
 	}
@@ -145,7 +143,7 @@ func (t *Task) Start(isolating bool) (err error) {
 	t.punctuated = false
 	t.time = eventTimeAt(&t.committed)
 	t.clock = clock{}
-	t.snapshots = snapshots{needed: t.cfg.Sub.NeedsProgress() && t.cfg.Progress != nil}
+	t.snapshots = snapshots{needed: t.cfg.Sub.NeedsProgress()}
 	t.drain.resetHorizon()
 	t.merge.awaited = nil
 	for _, s := range t.merge.sources {
@@ -160,12 +158,17 @@ func (t *Task) Start(isolating bool) (err error) {
 	t.noticeGap()
 	t.startBackfills()
 	t.startTallies()
+	return t.openOperators()
+}
+
+// openOperators creates the operators, which read their stores as they are now.
+func (t *Task) openOperators() error {
 	processor, err := t.cfg.Sub.New(taskContext{t})
 	if err != nil {
 		return t.wrap(err)
 	}
 	t.processor = processor
-	t.startRebuild()
+	t.rebuild = rebuild{resting: t.cfg.Cut != nil} // in a rebuild, the operators don't run until followCut has set their bounds
 	return nil
 }
 
@@ -250,10 +253,7 @@ func (t *Task) run(s *source, limit int) (err error) {
 			return err
 		}
 	}
-	if err := t.punctuate(); err != nil {
-		return t.wrap(err)
-	}
-	return nil
+	return t.wrap(t.punctuate())
 }
 
 // runBatch processes a source's head, along with the following records if these need no decision by the merge. It
@@ -302,7 +302,7 @@ func (t *Task) checkOrder(s *source, head *plan.Record) {
 	}
 	missedRebuild := turn.Compare(&s.rebuiltTurn) < 0 && !s.wasRebuilt(head)
 	inOrder := t.time.reach(&turn) && !missedRebuild
-	if !inOrder && !s.spec.FromChangelog && t.cfg.OutOfOrder != nil {
+	if !inOrder && !s.spec.FromChangelog {
 		t.cfg.OutOfOrder(s.topic)
 	}
 }
@@ -368,8 +368,11 @@ func (t *Task) closeOperators() error {
 	return err
 }
 
-// wrap adds the task's ID to an error.
+// wrap adds the task's ID to an error. It returns nil if err is nil.
 func (t *Task) wrap(err error) error {
+	if err == nil {
+		return nil
+	}
 	return fmt.Errorf("task %s: %w", t.cfg.ID, err)
 }
 
@@ -401,8 +404,4 @@ func (t *Task) hurry() {
 	}
 }
 
-func (t *Task) warn(operator string, err error) {
-	if t.cfg.Warn != nil {
-		t.cfg.Warn(operator, redact.Error(err))
-	}
-}
+func (t *Task) warn(operator string, err error) { t.cfg.Warn(operator, redact.Error(err)) }

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -105,6 +106,7 @@ func newFixture(t *testing.T, sources int, partition int32) *fixture {
 		App: "app", Sub: sub, ID: plan.TaskID{Partition: partition}, Partitions: counts, Outputs: []Output{f.out},
 		PartitionOf: func(key []byte, n int32) int32 { return int32(key[0]) % n },
 		WallTime:    func() int64 { return f.now },
+		TopicIDs:    make([][16]byte, sources), Interrupt: new(atomic.Bool), Warn: func(string, error) {},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -373,6 +375,7 @@ func benchmark(b *testing.B, processor func(plan.Context) plan.Processor, stores
 	}
 	task, err := New(Config{
 		Sub: sub, Partitions: []int32{1}, Outputs: []Output{new(discard)}, Stores: stores,
+		TopicIDs: make([][16]byte, 1), Interrupt: new(atomic.Bool),
 		PartitionOf: func(key []byte, n int32) int32 { return int32(key[0]) % n }, WallTime: func() int64 { return 0 },
 	})
 	if err != nil {

@@ -113,6 +113,7 @@ func (w *world) start(p *process) {
 		WallTime: func() int64 { return w.now }, Progress: func() plan.Progress { return w.progress[p.sub.ID] },
 		Interrupt: &w.interrupt, Call: func(c plan.Call) { p.calls = append(p.calls, c) }, OutOfOrder: func(string) { w.surprises++ },
 		Warn: w.warn, Sparing: task.Sparing{RecordsPerWatermark: 10}, Deployment: w.deployment,
+		TopicIDs: make([][16]byte, len(p.sub.Sources)), RowSize: func(_ string, row []byte) (int, int) { return len(row), 0 },
 		Dropped: func(_ string, reason plan.DropReason, _ error) {
 			if reason == plan.DropClosed {
 				w.surprises++
