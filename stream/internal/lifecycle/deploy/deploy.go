@@ -117,7 +117,7 @@ func (d *Description) place(o *ManifestOperator) string {
 
 // topicsBefore returns the inputs and the repartition topics whose records reach an operator.
 func (d *Description) topicsBefore(o *ManifestOperator) (topics []string) {
-	for _, from := range d.walk(slices.Concat(d.writersOf(o)...), (*ManifestOperator).senders) {
+	for _, from := range d.reaching(o) {
 		if topic := d.topicOf(*from); topic != "" {
 			topics = append(topics, topic)
 		}

@@ -48,7 +48,7 @@ func (c *Change) formerFields(commits Commits) []FormerField {
 func (c *comparison) checkFormerFields(o *ManifestOperator) obstacle {
 	inputs := c.new.inputsOf(o)
 	for _, f := range c.formerFields(c.history.Commits) {
-		if slices.Contains(inputs, f.Topic) && c.retainsRecordsBefore(f.Topic, f.Until) {
+		if slices.Contains(inputs, f.Topic) && c.retainsRecordsBefore(Cut{f.Topic: f.Until}) {
 			return because("the program no longer reads the field %q, which older records in topic %s may need", f.Name, f.Topic)
 		}
 	}

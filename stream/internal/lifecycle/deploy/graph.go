@@ -73,6 +73,15 @@ func (d *Description) sendersUntil(names []string, isFirst func(*ManifestOperato
 	return d.walkUntil(names, (*ManifestOperator).senders, isFirst)
 }
 
+// reaching returns the operators whose records reach some stores or outputs, given the operators that own them.
+func (d *Description) reaching(owners ...*ManifestOperator) []*ManifestOperator {
+	var writers []string
+	for _, o := range owners {
+		writers = append(writers, slices.Concat(d.writersOf(o)...)...)
+	}
+	return d.walk(writers, (*ManifestOperator).senders)
+}
+
 // depth counts the operators that o depends on, so it grows on the way downstream.
 func (d *Description) depth(o *ManifestOperator) int {
 	return len(d.upstream(o))

@@ -314,8 +314,7 @@ func (r route) checkReaders() obstacle {
 	if found := r.now.checkRoutes(r.was, isKeptOrRepartition); found.why != "" {
 		return found
 	}
-	isAdded := func(o *ManifestOperator) bool { return r.isAdded(o) }
-	if r.startsOver() && slices.ContainsFunc(r.recipients(r.now), isAdded) {
+	if r.startsOver() && slices.ContainsFunc(r.recipients(r.now), r.isAdded) {
 		return because("its records are updates of a table that the operators downstream will receive anew")
 	}
 	return obstacle{}
@@ -363,14 +362,11 @@ func (r route) checkFunctions() obstacle {
 // functionsOnTheWay describes the operators through which the waiting records reach the kept stores and outputs. If there are
 // none, an output is being replaced, and all operators count. It also returns the tables that are looked up downstream.
 func (r route) functionsOnTheWay(p passage) (_ sides, lookups []string) {
-	var writers []string
-	kept := r.keptReaders(p)
-	for _, o := range r.recipients(p) {
-		if slices.Contains(kept, o) || len(kept) == 0 {
-			writers = append(writers, slices.Concat(p.writersOf(o)...)...)
-		}
+	ends := r.keptReaders(p)
+	if len(ends) == 0 {
+		ends = r.recipients(p)
 	}
-	way := p.walk(writers, (*ManifestOperator).senders)
+	way := p.reaching(ends...)
 	isElsewhere := func(o *ManifestOperator) bool { return !slices.Contains(way, o) }
 	return p.sidesOf(way), p.lookedUpBy(slices.DeleteFunc(p.downstream(), isElsewhere)...)
 }

@@ -37,20 +37,13 @@ func (c *comparison) checkKeptResults(sink *ManifestOperator) obstacle {
 	if c.losesInput(sink) {
 		return because("its rows include an input that was removed")
 	}
-	for topic, until := range c.old.KeptResults[c.new.place(sink)] {
-		if c.retainsRecordsBefore(topic, until) {
-			return because("an earlier deploy has kept its older rows, with FromNow or by removing an input")
-		}
+	if c.retainsRecordsBefore(c.old.KeptResults[c.new.place(sink)]) {
+		return because("an earlier deploy has kept its older rows, with FromNow or by removing an input")
 	}
 	return obstacle{}
 }
 
-// retainsRecordsBefore reports whether a topic still has records below the given offset in any partition.
-func (c *comparison) retainsRecordsBefore(topic string, offsets []int64) bool {
-	for partition, offset := range offsets {
-		if c.history.Starts.At(topic, int32(partition)) < offset {
-			return true
-		}
-	}
-	return false
+// retainsRecordsBefore reports whether any partition still has records from before a cut.
+func (c *comparison) retainsRecordsBefore(cut Cut) bool {
+	return plan.Offsets(cut).Exceeds(c.history.Starts)
 }

@@ -483,14 +483,13 @@ func (d *Description) isEntity(o *ManifestOperator) bool {
 }
 
 // beforePermanent returns the operators that are upstream of a permanent store.
-func (d *Description) beforePermanent() []*ManifestOperator {
-	var writers []string
+func (d *Description) beforePermanent() (operators []*ManifestOperator) {
 	for _, s := range d.Stores {
 		if o := find(d.Operators, s.Operator); s.Permanent && o != nil {
-			writers = append(writers, slices.Concat(d.writersOf(o)...)...)
+			operators = append(operators, d.reaching(o)...)
 		}
 	}
-	return d.walk(writers, (*ManifestOperator).senders)
+	return operators
 }
 
 // PlacesBeforePermanent returns the internal topics and stores in which records can wait on their way to a permanent

@@ -282,11 +282,7 @@ func (d *Description) leadingTo(other *Description) []*ManifestOperator {
 	for i := range other.Operators {
 		shared[other.durablePlace(&other.Operators[i])] = true
 	}
-	var writers []string
-	for _, o := range d.where(func(o *ManifestOperator) bool { return d.durablePlace(o) != "" && shared[d.durablePlace(o)] }) {
-		writers = append(writers, slices.Concat(d.writersOf(o)...)...)
-	}
-	return d.walk(writers, (*ManifestOperator).senders)
+	return d.reaching(d.where(func(o *ManifestOperator) bool { return d.durablePlace(o) != "" && shared[d.durablePlace(o)] })...)
 }
 
 // onlyHolds reports whether the operator's store merely buffers records or updates to be emitted later.

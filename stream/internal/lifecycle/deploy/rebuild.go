@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/state"
 )
 
@@ -239,24 +240,16 @@ func (c *comparison) changelogID(action Action) string {
 //   - stores that only make sense together with it, see [Description.beginTogether].
 func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
 	m := c.new
-	together := []*ManifestOperator{first}
-	for i := 0; i < len(together); i++ {
-		rebuilt := together[i]
+	return walk.From([]*ManifestOperator{first}, func(rebuilt *ManifestOperator) []*ManifestOperator {
 		partners := m.beginTogether(rebuilt)
 		upstream := m.upstream(rebuilt)
 		hasOtherResults := c.whyJoinDiffers(rebuilt) == ""
-		for _, o := range m.storeOperators() {
-			if slices.Contains(together, o) {
-				continue
-			}
+		return slices.DeleteFunc(m.storeOperators(), func(o *ManifestOperator) bool {
 			isDownstream := hasOtherResults && c.followsRebuilds(o) && slices.Contains(m.walk([]string{o.Name}, m.feeders), rebuilt)
 			isNewUpstream := slices.Contains(upstream, o) && (find(c.old.Stores, o.Store) == nil || c.whyJoinDiffers(o) != "")
-			if isDownstream || isNewUpstream || slices.Contains(partners, o) {
-				together = append(together, o)
-			}
-		}
-	}
-	return together
+			return !isDownstream && !isNewUpstream && !slices.Contains(partners, o)
+		})
+	})
 }
 
 // followsRebuilds reports whether an operator's store must be rebuilt when an upstream store is. Queues and Permanent
@@ -376,7 +369,7 @@ func areOfJoin(w *plan.Windows) bool { return w != nil && w.Kind == plan.JoinWin
 // Upstream returns the topics whose records reach an operator, and the other stores that they pass on the way.
 func (d *Description) Upstream(operator string) (topics, stores []string) {
 	o := find(d.Operators, operator)
-	for _, from := range d.walk(slices.Concat(d.writersOf(o)...), (*ManifestOperator).senders) {
+	for _, from := range d.reaching(o) {
 		if from.Store != "" && from != o {
 			stores = append(stores, from.Store)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
 // A reset or a restore rewinds an app's tables, but not its keyed outputs. Suppose that a bad version has written the keys a
@@ -221,14 +222,7 @@ func (m *Manifest) unfinishedRewind(commits Commits) []Correction {
 
 // anyHasBackfilled reports whether some task has finished its backfills for a generation.
 func (c Commits) anyHasBackfilled(generation int64) bool {
-	for _, partitions := range c {
-		for _, commit := range partitions {
-			if commit.Checkpoint.Work.Deployed.Backfilled >= generation {
-				return true
-			}
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.all(), func(one checkpoint.Commit) bool { return one.Checkpoint.Work.Deployed.Backfilled >= generation })
 }
 
 // continueRewind adds the corrections that a reset or a restore still needs. A task runs its backfills by generation, and a

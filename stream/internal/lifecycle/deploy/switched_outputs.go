@@ -92,9 +92,8 @@ func (d *Description) shareTasks(store, other string) bool {
 
 // leadsToSwitchedOutput reports whether an existing output would lose or blank its rows while a new store is filled.
 func (c *Change) leadsToSwitchedOutput(o *ManifestOperator) bool {
-	canSwitch := func(sink *ManifestOperator) bool { return c.canSwitch(sink) }
 	return slices.ContainsFunc(c.new.beginTogether(o), func(table *ManifestOperator) bool {
-		return slices.ContainsFunc(c.existingOutputs(table), canSwitch)
+		return slices.ContainsFunc(c.existingOutputs(table), c.canSwitch)
 	})
 }
 
