@@ -78,7 +78,7 @@ func (s windowedSerde[K]) Append(dst []byte, v WindowedKey[K]) ([]byte, error) {
 }
 
 func (s windowedSerde[K]) Decode(src []byte) (v WindowedKey[K], err error) {
-	key, bounds, err := splitBounds(s.Name(), src, 8)
+	key, bounds, err := splitBounds(s.Name, src, 8)
 	if err != nil {
 		return v, err
 	}
@@ -91,11 +91,12 @@ func (s windowedSerde[K]) Decode(src []byte) (v WindowedKey[K], err error) {
 	return v, err
 }
 
-// splitBounds splits the encoding of a windowed key into the key and the bounds of the window.
-func splitBounds(name string, src []byte, size int) (key, bounds []byte, err error) {
+// splitBounds splits the encoding of a windowed key into the key and the bounds of the window. It calls name only for
+// an error, because building a name allocates.
+func splitBounds(name func() string, src []byte, size int) (key, bounds []byte, err error) {
 	split := len(src) - size
 	if split < 0 {
-		return nil, nil, fmt.Errorf("%w: %s: got %d bytes, want at least %d", ErrFormat, name, len(src), size)
+		return nil, nil, fmt.Errorf("%w: %s: got %d bytes, want at least %d", ErrFormat, name(), len(src), size)
 	}
 	return src[:split:split], src[split:], nil
 }
@@ -125,7 +126,7 @@ func (s sessionSerde[K]) Append(dst []byte, v WindowedKey[K]) ([]byte, error) {
 }
 
 func (s sessionSerde[K]) Decode(src []byte) (v WindowedKey[K], err error) {
-	key, bounds, err := splitBounds(s.Name(), src, 16)
+	key, bounds, err := splitBounds(s.Name, src, 16)
 	if err != nil {
 		return v, err
 	}
