@@ -141,9 +141,9 @@ func brokerConfigs(settings []BrokerSetting, broker, cluster map[string]string) 
 }
 
 func dynamicConfig(name string, broker, cluster map[string]string) metadata.DescribedConfig {
-	key := &metadata.ConfigKey{Name: name}
-	if known, ok := metadata.LookupDynamicKey(name); ok {
-		key = &known.ConfigKey
+	key, ok := metadata.LookupDynamicKey(name)
+	if !ok {
+		key = &metadata.ConfigKey{Name: name}
 	}
 	return key.Describe(dynamicValues(name, broker, cluster))
 }

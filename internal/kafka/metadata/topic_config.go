@@ -37,16 +37,18 @@ func (r Resource) LookupKey(name string) (*ConfigKey, bool) {
 	case GroupResource:
 		return lookupKey(groupKeys, name)
 	}
-	if k, ok := LookupDynamicKey(name); ok {
-		return &k.ConfigKey, true
-	}
-	return nil, false
+	return LookupDynamicKey(name)
 }
 
 // Normalize checks a value and returns it in the form in which Kafka shows it: "+01 " becomes "1", "TRUE"
 // becomes "true", and "compact, delete" becomes "compact,delete". Tools parse the values that they
 // get from DescribeConfigs, and some fail on any other form.
 func (k *ConfigKey) Normalize(value string) (string, error) {
+	if k.topicDefault {
+		if _, _, _, _, err := TopicDefault(k.Name, value); err != nil {
+			return "", err
+		}
+	}
 	normal, complaint := k.parse(strings.TrimSpace(value))
 	if complaint == "" && k.check != nil {
 		complaint = k.check(normal)

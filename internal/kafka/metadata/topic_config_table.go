@@ -31,11 +31,14 @@ type ConfigKey struct {
 	// topics.
 	Unused string
 	Doc    string
+	// ClusterOnly marks a broker setting that can't be set per broker, because the controller uses it.
+	ClusterOnly bool
 
-	hidden   bool                      // DescribeConfigs shows it only if it is set
-	min, max int64                     // bounds of numbers; a max of 0 is no bound
-	oneOf    []string                  // allowed strings or items of a list; nil for any
-	check    func(value string) string // optional extra validation; returns a complaint, or ""
+	topicDefault bool                      // a broker setting that provides the default for a topic setting
+	hidden       bool                      // DescribeConfigs shows it only if it is set
+	min, max     int64                     // bounds of numbers; a max of 0 is no bound
+	oneOf        []string                  // allowed strings or items of a list; nil for any
+	check        func(value string) string // optional extra validation; returns a complaint, or ""
 }
 
 // Synonym is a broker setting that provides the default for a topic setting. Factor converts its value to the topic

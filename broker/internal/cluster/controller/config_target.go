@@ -71,24 +71,19 @@ func (c *Controller) target(kind kmsg.ConfigResourceType, name string, count int
 	return configTarget{}, wire.Errorf(kerr.InvalidRequest, "Configurations of resource type %d are not supported by this version.", kind)
 }
 
-// key returns whether the named setting is a list, and its default value. It fails if the setting is unknown or can't
-// be changed for this target.
-func (t *configTarget) key(name string) (list bool, otherwise string, err *kerr.Error) {
-	if t.resource != metadata.BrokerResource {
-		key, ok := t.resource.LookupKey(name)
-		if !ok {
-			return false, "", wire.Errorf(kerr.InvalidConfig, "Unknown %s config name: %.100s", t.resource, name)
-		}
-		return key.Type == metadata.ListConfig, key.Default, nil
-	}
-	key, ok := metadata.LookupDynamicKey(name)
+// key returns the description of the named setting. It fails if the setting is unknown or can't be changed for this
+// target.
+func (t *configTarget) key(name string) (*metadata.ConfigKey, *kerr.Error) {
+	key, ok := t.resource.LookupKey(name)
 	switch {
+	case !ok && t.resource == metadata.BrokerResource:
+		return nil, wire.Errorf(kerr.InvalidRequest, "Cannot update these configs dynamically: Set(%.100s)", name)
 	case !ok:
-		return false, "", wire.Errorf(kerr.InvalidRequest, "Cannot update these configs dynamically: Set(%.100s)", name)
+		return nil, wire.Errorf(kerr.InvalidConfig, "Unknown %s config name: %.100s", t.resource, name)
 	case key.ClusterOnly && t.name != "":
-		return false, "", wire.Errorf(kerr.InvalidConfig, "%s cannot be set for one broker. Set it for all brokers.", name)
+		return nil, wire.Errorf(kerr.InvalidConfig, "%s cannot be set for one broker. Set it for all brokers.", name)
 	}
-	return key.Type == metadata.ListConfig, key.Default, nil
+	return key, nil
 }
 
 // normalizeTargetConfig validates the target's complete new configuration and returns it in canonical form.
@@ -112,10 +107,10 @@ func (c *Controller) normalizeTargetConfig(t *configTarget, next map[string]stri
 	}
 	normal := make(map[string]string, len(next))
 	for _, name := range metadata.ConfigNames(next) {
-		if _, _, err := t.key(name); err != nil {
-			return nil, err
+		key, refusal := t.key(name)
+		if refusal != nil {
+			return nil, refusal
 		}
-		key, _ := metadata.LookupDynamicKey(name)
 		value, err := key.Normalize(next[name])
 		if err != nil {
 			return nil, invalidConfig(err)

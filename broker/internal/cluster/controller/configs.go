@@ -170,7 +170,7 @@ func (t *configTarget) alter(ops []kmsg.IncrementalAlterConfigsRequestResourceCo
 		if _, known := t.resource.LookupKey(op.Name); !known && op.Op == kmsg.IncrementalAlterConfigOpDelete {
 			continue // not an error: Kafka's tools remove throttles even if none are set
 		}
-		list, otherwise, err := t.key(op.Name)
+		key, err := t.key(op.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -185,12 +185,12 @@ func (t *configTarget) alter(ops []kmsg.IncrementalAlterConfigsRequestResourceCo
 		case kmsg.IncrementalAlterConfigOpSet:
 			next[op.Name] = *op.Value
 		case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
-			if !list {
+			if key.Type != metadata.ListConfig {
 				return nil, wire.Errorf(kerr.InvalidConfig, "Can't APPEND or SUBTRACT to key %s because its type is not LIST.", op.Name)
 			}
 			current, ok := next[op.Name]
 			if !ok {
-				current = otherwise
+				current = key.Default
 			}
 			next[op.Name] = alterList(current, *op.Value, op.Op == kmsg.IncrementalAlterConfigOpAppend)
 		default:
