@@ -99,7 +99,7 @@ func (b *Broker) registration() (*kmsg.BrokerRegistrationRequest, error) {
 		listeners = append(listeners, metadata.Listener{Name: node.InterNode, Host: host, Port: port})
 	}
 	request := controller.RegistrationRequest(&metadata.Broker{ID: b.cfg.NodeID, Incarnation: incarnation, Rack: b.cfg.Rack, Roles: b.cfg.Roles,
-		Listeners: listeners, Directory: b.membership.Outcome().Directory.ID(), Features: metadata.FeatureRanges()})
+		Listeners: listeners, Directory: b.membership.Outcome().Directory.ID(), Features: metadata.SupportedFeatures()})
 	request.ClusterID = b.membership.ClusterID()
 	return request, nil
 }

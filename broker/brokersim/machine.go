@@ -260,7 +260,7 @@ func (p *process) registration() *kmsg.BrokerRegistrationRequest {
 	incarnation, _ := metadata.NewUUID(reader{n.c.s})
 	host := fmt.Sprintf("node%d", n.id)
 	return controller.RegistrationRequest(&metadata.Broker{ID: n.id, Incarnation: incarnation, Directory: n.directory,
-		Roles: []string{"broker", "controller"}, Features: metadata.FeatureRanges(),
+		Roles: []string{"broker", "controller"}, Features: metadata.SupportedFeatures(),
 		Listeners: []metadata.Listener{{Name: clientListener, Host: host, Port: 9092}, {Name: node.InterNode, Host: host, Port: 9093}}})
 }
 

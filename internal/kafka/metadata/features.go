@@ -21,37 +21,22 @@ const (
 // metadataVersion is the only supported level of metadata.version. It corresponds to Kafka 4.1.
 const metadataVersion = 27
 
-type Feature struct {
-	Name     string
-	Min, Max int16 // levels; 0 means that the feature is disabled
-	Default  int16 // level of a new cluster
-}
-
-// features is sorted by name.
-var features = []Feature{
-	{Name: ELRFeature, Max: 1, Default: 1},
-	{Name: GroupFeature, Max: 1, Default: 1},
-	{Name: VersionFeature, Min: metadataVersion, Max: metadataVersion, Default: metadataVersion},
-	{Name: TransactionFeature, Max: 2, Default: 2},
+// features is sorted by name. Level 0 means that a feature is disabled. A new cluster starts at the highest levels.
+var features = []FeatureRange{
+	{Name: ELRFeature, Max: 1},
+	{Name: GroupFeature, Max: 1},
+	{Name: VersionFeature, Min: metadataVersion, Max: metadataVersion},
+	{Name: TransactionFeature, Max: 2},
 }
 
 // SupportedFeatures returns the features that this program supports, sorted by name.
-func SupportedFeatures() []Feature { return slices.Clone(features) }
-
-// FeatureRanges returns the features that this program supports, for the registration of a broker.
-func FeatureRanges() []FeatureRange {
-	ranges := make([]FeatureRange, len(features))
-	for n, f := range features {
-		ranges[n] = FeatureRange{Name: f.Name, Min: f.Min, Max: f.Max}
-	}
-	return ranges
-}
+func SupportedFeatures() []FeatureRange { return slices.Clone(features) }
 
 // LookupFeature returns a supported feature.
-func LookupFeature(name string) (Feature, bool) {
-	n := slices.IndexFunc(features, func(f Feature) bool { return f.Name == name })
+func LookupFeature(name string) (FeatureRange, bool) {
+	n := slices.IndexFunc(features, func(f FeatureRange) bool { return f.Name == name })
 	if n < 0 {
-		return Feature{}, false
+		return FeatureRange{}, false
 	}
 	return features[n], true
 }

@@ -10,13 +10,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
-// newClusterFeatures returns the default levels for a new cluster.
+// newClusterFeatures returns the levels of a new cluster: the highest that this program supports.
 func newClusterFeatures() []metadata.Change {
 	var changes []metadata.Change
 	for _, f := range metadata.SupportedFeatures() {
-		if f.Default > 0 {
-			changes = append(changes, &metadata.FeatureChange{Name: f.Name, Level: f.Default})
-		}
+		changes = append(changes, &metadata.FeatureChange{Name: f.Name, Level: f.Max})
 	}
 	return changes
 }
