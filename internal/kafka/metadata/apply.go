@@ -111,7 +111,6 @@ func (a *applier) setBroker(b Broker) {
 		brokers = slices.Insert(brokers, n, b)
 	}
 	a.next.brokers = brokers
-	a.delta.BrokersChanged = append(a.delta.BrokersChanged, b.ID)
 }
 
 func (c *BrokerRemovedChange) apply(a *applier) error {
@@ -119,7 +118,6 @@ func (c *BrokerRemovedChange) apply(a *applier) error {
 		return fmt.Errorf("%w: broker %d is not registered", ErrInconsistent, c.ID)
 	}
 	a.next.brokers = slices.DeleteFunc(slices.Clone(a.next.brokers), func(b Broker) bool { return b.ID == c.ID })
-	a.delta.BrokersChanged = append(a.delta.BrokersChanged, c.ID)
 	return nil
 }
 
@@ -277,7 +275,6 @@ func (c *ConfigChange) apply(a *applier) error {
 			delete(configs, int32(id))
 		}
 		a.next.brokerConfigs = configs
-		a.delta.BrokerConfigsChanged = append(a.delta.BrokerConfigsChanged, int32(id))
 	default:
 		return fmt.Errorf("%w: configuration of resource %.40q", ErrVersion, c.Resource)
 	}
@@ -305,9 +302,6 @@ func (a *applier) finish() (*Image, *Delta, error) {
 		after, _ := a.next.TopicByID(id)
 		a.delta.topic(before, after)
 	}
-	slices.Sort(a.delta.BrokersChanged)
-	a.delta.BrokersChanged = slices.Compact(a.delta.BrokersChanged)
-	slices.Sort(a.delta.BrokerConfigsChanged)
-	a.delta.BrokerConfigsChanged = slices.Compact(a.delta.BrokerConfigsChanged)
+	a.delta.brokers(a.old, a.next)
 	return a.next, a.delta, nil
 }

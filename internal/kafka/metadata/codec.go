@@ -51,49 +51,48 @@ func appendChanges(b []byte, changes []Change) []byte {
 // Decode reads the value of a metadata entry. It fails with ErrVersion or ErrMalformed, and never
 // skips unknown data.
 func Decode(value []byte) ([]Change, error) {
-	var head struct {
-		V int `json:"v"`
-	}
+	_, changes, err := decode(value)
+	return changes, err
+}
+
+// header holds the members that come before "changes". Only a snapshot has an offset and an epoch.
+type header struct {
+	V      int   `json:"v"`
+	Offset int64 `json:"offset"`
+	Epoch  int32 `json:"epoch"`
+}
+
+// decode reads an entry or a snapshot.
+func decode(value []byte) (header, []Change, error) {
+	var head header
 	if changes, ok := decodeOwn(value, &head); ok && head.V == Version {
-		return changes, nil
+		return head, changes, nil
 	}
 	return decodeThoroughly(value)
 }
 
-func decodeThoroughly(value []byte) ([]Change, error) {
+func decodeThoroughly(value []byte) (header, []Change, error) {
 	var entry struct {
-		V       int               `json:"v"`
+		header
 		Changes []json.RawMessage `json:"changes"`
 	}
-	if err := json.Unmarshal(value, &entry); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+	switch err := json.Unmarshal(value, &entry); {
+	case err != nil:
+		return header{}, nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+	case entry.V > Version:
+		return header{}, nil, fmt.Errorf("%w: format version %d, this program supports up to %d", ErrVersion, entry.V, Version)
+	case entry.V < 1:
+		return header{}, nil, fmt.Errorf("%w: format version %d", ErrMalformed, entry.V)
 	}
-	if err := checkVersion(entry.V); err != nil {
-		return nil, err
-	}
-	return decodeChanges(entry.Changes)
-}
-
-func checkVersion(v int) error {
-	switch {
-	case v > Version:
-		return fmt.Errorf("%w: format version %d, this program supports up to %d", ErrVersion, v, Version)
-	case v < 1:
-		return fmt.Errorf("%w: format version %d", ErrMalformed, v)
-	}
-	return nil
-}
-
-func decodeChanges(raw []json.RawMessage) ([]Change, error) {
-	changes := make([]Change, 0, len(raw))
-	for i, r := range raw {
-		c, err := decodeChange(r)
+	changes := make([]Change, 0, len(entry.Changes))
+	for i, raw := range entry.Changes {
+		c, err := decodeChange(raw)
 		if err != nil {
-			return nil, fmt.Errorf("change %d of %d: %w", i+1, len(raw), err)
+			return header{}, nil, fmt.Errorf("change %d of %d: %w", i+1, len(entry.Changes), err)
 		}
 		changes = append(changes, c)
 	}
-	return changes, nil
+	return entry.header, changes, nil
 }
 
 func decodeChange(raw json.RawMessage) (Change, error) {
@@ -128,20 +127,9 @@ func (i *Image) Encode() []byte {
 
 // DecodeImage reads a snapshot written by [Image.Encode].
 func DecodeImage(snapshot []byte) (*Image, error) {
-	var head struct {
-		V      int   `json:"v"`
-		Offset int64 `json:"offset"`
-		Epoch  int32 `json:"epoch"`
-	}
-	changes, ok := decodeOwn(snapshot, &head)
-	if !ok || head.V != Version {
-		if err := json.Unmarshal(snapshot, &head); err != nil {
-			return nil, fmt.Errorf("metadata snapshot: %w: %w", ErrMalformed, err)
-		}
-		var err error
-		if changes, err = decodeThoroughly(snapshot); err != nil {
-			return nil, fmt.Errorf("metadata snapshot: %w", err)
-		}
+	head, changes, err := decode(snapshot)
+	if err != nil {
+		return nil, fmt.Errorf("metadata snapshot: %w", err)
 	}
 	image, _, err := Empty().Apply(head.Offset, head.Epoch, changes)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 // decodeOwn is a single-pass fast path for values in exactly the form that Encode produces. It decodes the members
 // before "changes" into head. For any other input it returns false, and the caller falls back to the slow path, which
 // also reports errors.
-func decodeOwn(value []byte, head any) ([]Change, bool) {
+func decodeOwn(value []byte, head *header) ([]Change, bool) {
 	start, list, ok := bytes.Cut(value, []byte(`,"changes":`))
 	if !ok || json.Unmarshal(append(start[:len(start):len(start)], '}'), head) != nil {
 		return nil, false

@@ -76,7 +76,25 @@ func Diff(before, after *Image) *Delta {
 		was, _ := before.TopicByID(t.ID)
 		d.topic(was, t)
 	}
-	d.BrokersChanged = diffBrokers(before, after)
+	d.brokers(before, after)
+	return d
+}
+
+// brokers adds the differences between the brokers of two images, and between their configurations.
+func (d *Delta) brokers(before, after *Image) {
+	for n := range before.brokers {
+		if _, ok := after.Broker(before.brokers[n].ID); !ok {
+			d.BrokersChanged = append(d.BrokersChanged, before.brokers[n].ID)
+		}
+	}
+	for n := range after.brokers {
+		b := &after.brokers[n]
+		was, ok := before.Broker(b.ID)
+		if !ok || was.Epoch != b.Epoch || was.Fenced != b.Fenced || was.ControlledShutdown != b.ControlledShutdown || was.Incarnation != b.Incarnation {
+			d.BrokersChanged = append(d.BrokersChanged, b.ID)
+		}
+	}
+	slices.Sort(d.BrokersChanged)
 	configured := slices.Collect(maps.Keys(before.brokerConfigs))
 	configured = slices.AppendSeq(configured, maps.Keys(after.brokerConfigs))
 	slices.Sort(configured)
@@ -85,23 +103,4 @@ func Diff(before, after *Image) *Delta {
 			d.BrokerConfigsChanged = append(d.BrokerConfigsChanged, id)
 		}
 	}
-	return d
-}
-
-func diffBrokers(before, after *Image) []int32 {
-	var ids []int32
-	for n := range before.brokers {
-		if _, ok := after.Broker(before.brokers[n].ID); !ok {
-			ids = append(ids, before.brokers[n].ID)
-		}
-	}
-	for n := range after.brokers {
-		b := &after.brokers[n]
-		was, ok := before.Broker(b.ID)
-		if !ok || was.Epoch != b.Epoch || was.Fenced != b.Fenced || was.ControlledShutdown != b.ControlledShutdown || was.Incarnation != b.Incarnation {
-			ids = append(ids, b.ID)
-		}
-	}
-	slices.Sort(ids)
-	return ids
 }

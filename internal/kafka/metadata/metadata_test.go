@@ -77,12 +77,12 @@ func TestTypeStandsAnywhere(t *testing.T) {
 func TestBothWaysOfDecodingAgree(t *testing.T) {
 	value := Encode(sample())
 	check := func(value []byte) (both bool) {
-		var head struct{ V int }
+		var head header
 		changes, ok := decodeOwn(value, &head)
 		if !ok || head.V != Version {
 			return false
 		}
-		if want, err := decodeThoroughly(value); err != nil || !reflect.DeepEqual(changes, want) {
+		if _, want, err := decodeThoroughly(value); err != nil || !reflect.DeepEqual(changes, want) {
 			t.Errorf("%s\nis in one pass %v\nand thoroughly %v, %v", value, changes, want, err)
 		}
 		return true
@@ -145,7 +145,7 @@ func TestApply(t *testing.T) {
 		t.Errorf("%d topics, %d partitions, next broker epoch %d", image.TopicCount(), image.PartitionCount(), image.NextBrokerEpoch())
 	}
 	if len(delta.TopicsCreated) != 1 || len(delta.TopicsRemoved) != 0 || len(delta.PartitionsChanged) != 2 || len(delta.TopicConfigs) != 0 ||
-		!slices.Equal(delta.BrokersChanged, []int32{1, 2}) || !slices.Equal(delta.BrokerConfigsChanged, []int32{-1, 1}) {
+		!slices.Equal(delta.BrokersChanged, []int32{1}) || !slices.Equal(delta.BrokerConfigsChanged, []int32{-1, 1}) {
 		t.Errorf("delta = %+v", delta)
 	}
 
