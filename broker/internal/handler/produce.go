@@ -3,7 +3,6 @@ package handler
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -125,7 +124,7 @@ func (op *produceOp) check(topicErr *kerr.Error, name string, id metadata.UUID, 
 		return nil
 	}
 	if err := checkProduced(op.response.Version, p.Records); err != nil {
-		op.refuse(tag, produceError(err), err.Error())
+		op.refuse(tag, err, err.Description)
 		return nil
 	}
 	target, err := op.h.Partitions.Partition(id, p.Partition)
@@ -142,54 +141,42 @@ func (op *produceOp) check(topicErr *kerr.Error, name string, id metadata.UUID, 
 	return target
 }
 
-var (
-	errNoBatch     = errors.New("expected exactly one record batch per partition, but found none")
-	errManyBatches = errors.New("expected exactly one record batch per partition, but found several")
-	errBaseOffset  = errors.New("the base offset of a produced batch must be 0")
-	errZstd        = errors.New("zstd requires Produce version 7 or newer")
-)
-
 // checkProduced checks that a client sent exactly one valid batch. The log checks the CRC later.
-func checkProduced(version int16, records []byte) error {
+func checkProduced(version int16, records []byte) *kerr.Error {
 	if len(records) == 0 {
-		return errNoBatch
+		return wire.Errorf(kerr.InvalidRecord, "expected exactly one record batch per partition, but found none")
 	}
 	batch, rest, err := record.Parse(records)
-	if err != nil {
-		return err
-	}
 	switch {
+	case err != nil:
+		return malformedBatch(err)
 	case len(rest) > 0:
-		return errManyBatches
+		return wire.Errorf(kerr.InvalidRecord, "expected exactly one record batch per partition, but found several")
 	case batch.BaseOffset() != 0:
-		return errBaseOffset
+		return wire.Errorf(kerr.InvalidRecord, "the base offset of a produced batch must be 0")
 	case batch.Codec() == record.CodecZstd && version < 7:
-		return errZstd
+		return wire.Errorf(kerr.UnsupportedCompressionType, "zstd requires Produce version 7 or newer")
 	}
 	if err := batch.ValidateHeader(); err != nil {
-		return err
+		return malformedBatch(err)
 	}
 	if err := batch.ValidateProduced(); err != nil {
-		return fmt.Errorf("%w: %w", errInvalidRecord, err)
+		return wire.Errorf(kerr.InvalidRecord, "record batch is not allowed: %v", err)
 	}
 	return nil
 }
 
-// errInvalidRecord is wrapped by errors for which Kafka returns INVALID_RECORD instead of
-// CORRUPT_MESSAGE.
-var errInvalidRecord = errors.New("record batch is not allowed")
-
-// produceError returns Kafka's error for a failure of checkProduced. Like Kafka, it returns
-// INVALID_RECORD for a truncated batch.
-func produceError(err error) *kerr.Error {
+// malformedBatch returns Kafka's error for a batch that can't be read. Like Kafka, it returns INVALID_RECORD for a
+// truncated batch.
+func malformedBatch(err error) *kerr.Error {
+	kind := kerr.CorruptMessage
 	switch {
-	case errors.Is(err, errZstd), errors.Is(err, record.ErrCodec):
-		return kerr.UnsupportedCompressionType
-	case errors.Is(err, errNoBatch), errors.Is(err, errManyBatches), errors.Is(err, errBaseOffset),
-		errors.Is(err, record.ErrMagic), errors.Is(err, record.ErrTruncated), errors.Is(err, errInvalidRecord):
-		return kerr.InvalidRecord
+	case errors.Is(err, record.ErrCodec):
+		kind = kerr.UnsupportedCompressionType
+	case errors.Is(err, record.ErrMagic), errors.Is(err, record.ErrTruncated):
+		kind = kerr.InvalidRecord
 	}
-	return kerr.CorruptMessage
+	return wire.Errorf(kind, "%v", err)
 }
 
 // refuse sets the error of a partition without appending.
