@@ -42,7 +42,11 @@ func apiVersions(h *Handler, request *wire.Request, body *kmsg.ApiVersionsReques
 }
 
 func versionRange(row *wire.API) kmsg.ApiVersionsResponseApiKey {
-	return kmsg.ApiVersionsResponseApiKey{ApiKey: row.Key, MinVersion: row.MinAdvertised(), MaxVersion: row.Max}
+	versions := kmsg.ApiVersionsResponseApiKey{ApiKey: row.Key, MinVersion: row.Min, MaxVersion: row.Max}
+	if row.Key == wire.ProduceKey {
+		versions.MinVersion = 0 // advertised, but not served (KIP-896); see apis for why
+	}
+	return versions
 }
 
 // addFeatures adds the features that this program supports, and the finalized levels of the

@@ -124,9 +124,6 @@ func New(d Dependencies) *Handler {
 	rows := make([]wire.API, len(served))
 	for i, a := range served {
 		rows[i] = wire.API{Key: a.key, Min: a.min, Max: a.max}
-		if a.key == wire.ProduceKey {
-			rows[i].Advertised = new(int16) // advertise Produce from version 0; see apis for why
-		}
 		for len(h.serve) <= int(a.key) {
 			h.serve = append(h.serve, nil)
 		}

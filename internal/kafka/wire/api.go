@@ -12,17 +12,6 @@ import (
 type API struct {
 	Key      int16
 	Min, Max int16
-	// Advertised, if set, is a version below Min that is advertised to clients as the minimum. Only Produce needs this
-	// (KIP-896). A request that actually uses a version below Min closes the connection.
-	Advertised *int16
-}
-
-// MinAdvertised returns the lowest version that ApiVersions returns to clients.
-func (a *API) MinAdvertised() int16 {
-	if a.Advertised != nil {
-		return *a.Advertised
-	}
-	return a.Min
 }
 
 // Table is an immutable set of served APIs.

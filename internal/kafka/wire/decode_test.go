@@ -42,8 +42,7 @@ func TestDecode(t *testing.T) {
 }
 
 func TestDecodeRefuses(t *testing.T) {
-	two := int16(0)
-	table, err := NewTable([]API{{Key: 0, Min: 3, Max: 13, Advertised: &two}, {Key: 3, Min: 0, Max: 13}, {Key: 18, Max: 4}})
+	table, err := NewTable([]API{{Key: 0, Min: 3, Max: 13}, {Key: 3, Min: 0, Max: 13}, {Key: 18, Max: 4}})
 	if err != nil {
 		t.Fatal(err)
 	}
