@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/cluster/node"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/record"
@@ -118,7 +119,7 @@ func (k *checks) acknowledged(tp TopicPartition, base int64, values []string) {
 // answered checks a response to a client.
 func (c *Cluster) answered(n *machine, request *wire.Request, r *wire.Response) {
 	response, ok := r.Body.(*kmsg.ProduceResponse)
-	if !ok || request.Conn.Peer >= 0 {
+	if !ok || request.Conn.Listener == node.InterNode {
 		return
 	}
 	alone := len(response.Topics) == 1 && len(response.Topics[0].Partitions) == 1

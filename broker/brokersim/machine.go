@@ -297,11 +297,7 @@ func (n *machine) serve(from address, frame []byte, internal bool, reply func([]
 		return
 	}
 	if e.conn[from] == nil {
-		peer := int32(-1)
-		if internal {
-			peer = from
-		}
-		e.conn[from] = &wire.Conn{ID: uint64(from), RemoteAddr: &net.TCPAddr{}, Listener: listener, Peer: peer, Principal: "User:ANONYMOUS"}
+		e.conn[from] = &wire.Conn{ID: uint64(from), RemoteAddr: &net.TCPAddr{}, Listener: listener, Principal: "User:ANONYMOUS"}
 	}
 	request.Conn = e.conn[from]
 	n.c.s.note("request", int64(from), int64(n.id), int64(request.Key), int64(len(frame)))

@@ -100,9 +100,6 @@ type Conn struct {
 	RemoteAddr net.Addr // never nil
 	// Listener is the name of the listener, as in the addresses that brokers register.
 	Listener string
-	// Peer is the id of the node at the other end, if this is the inter-node listener, and -1 for
-	// clients.
-	Peer int32
 	// Principal is the identity of the client, "User:ANONYMOUS" without authentication. It does not
 	// change after the first request.
 	Principal string

@@ -64,18 +64,6 @@ type Listener struct {
 // maxPeers limits the total number of pending handshakes and message connections.
 const maxPeers = 1024
 
-// Conn is a connection after its handshake.
-type Conn struct {
-	net.Conn
-	identity Identity
-}
-
-// Peer returns the node at the other end.
-func (c *Conn) Peer() int32 { return c.identity.Node }
-
-// Inner returns the underlying connection, which sendfile needs.
-func (c *Conn) Inner() net.Conn { return c.Conn }
-
 // NewListener starts accepting connections on inner. Closing the Listener also closes inner.
 func NewListener(inner net.Listener, cfg ListenerConfig) *Listener {
 	if cfg.Keys == nil {
@@ -149,7 +137,7 @@ func (l *Listener) serve(guest *limit.Conn) {
 	}
 	if theirs.Lane != messageLane {
 		select {
-		case l.accept <- &Conn{conn, identity}:
+		case l.accept <- conn:
 		case <-l.closed:
 			conn.Close()
 		}
@@ -185,7 +173,7 @@ func hungUp(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// Accept returns the next request connection, as a [*Conn]. The connection speaks the Kafka protocol.
+// Accept returns the next request connection after its handshake. The connection speaks the Kafka protocol.
 func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.accept:

@@ -89,24 +89,12 @@ type pending struct {
 	read, work hold // memory reserved from Server.reading and Server.working
 }
 
-// peerConn is an authenticated connection from another node. Peer returns that node's ID, and Inner returns the
-// socket.
-type peerConn interface {
-	Peer() int32
-	Inner() net.Conn
-}
-
 func newConn(s *Server, socket net.Conn, listener string) *conn {
 	c := &conn{server: s, socket: socket}
 	c.info.ID = s.lastID.Add(1)
 	c.info.Listener = listener
 	c.info.Principal = "User:ANONYMOUS"
 	c.info.RemoteAddr = socket.RemoteAddr()
-	c.info.Peer = -1
-	if node, ok := socket.(peerConn); ok {
-		c.info.Peer = node.Peer()
-		c.socket = node.Inner()
-	}
 	c.secure()
 	c.logger = s.cfg.Logger.With().Uint64("connection", c.info.ID).Stringer("client", c.info.RemoteAddr).Logger()
 	c.ready.L = &c.mu

@@ -138,7 +138,7 @@ func (c *conn) answerBeforeLogin(frame []byte, ticket *login.Ticket) (request *w
 	default:
 		// Give the handler a copy of the connection info. It assumes that the principal never changes, but the login is about
 		// to set it.
-		request.Conn = &wire.Conn{ID: c.info.ID, RemoteAddr: c.info.RemoteAddr, Listener: c.info.Listener, Peer: -1, Principal: login.Anonymous}
+		request.Conn = &wire.Conn{ID: c.info.ID, RemoteAddr: c.info.RemoteAddr, Listener: c.info.Listener, Principal: login.Anonymous}
 		answered := make(chan wire.Response, 1)
 		c.server.cfg.Handle(ticket.Context, request, func(r wire.Response) { answered <- r })
 		response = <-answered
