@@ -307,7 +307,7 @@ func (f *fetcher) next(outstanding int) *kmsg.FetchRequest {
 	f.changed = f.changed[:0]
 	if f.sessionID != 0 {
 		f.forget(request)
-		f.sessionEpoch = nextSessionEpoch(f.sessionEpoch)
+		f.sessionEpoch = max(1, f.sessionEpoch+1) // wraps around to 1
 	}
 	f.forgotten = f.forgotten[:0]
 	if f.sessionID == 0 && len(request.Topics) == 0 {
@@ -332,11 +332,7 @@ func (f *fetcher) holdBack(p *followed, wait time.Duration) {
 		p.session = false
 		f.forgotten = append(f.forgotten, key{p.replica.topic, p.replica.partition})
 	}
-	f.manager.deadlines.Set(&p.retry, f.manager.clock.Now().Add(wait), func() {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.mark(p)
-	})
+	f.manager.deadlines.Set(&p.retry, f.manager.clock.Now().Add(wait), p.mark)
 }
 
 // renew returns this broker's epoch. If the broker has registered again, it also adds all partitions to the next
@@ -357,11 +353,7 @@ func (f *fetcher) renew() int64 {
 // syncFirst syncs partitions before they are added to a request.
 func (f *fetcher) syncFirst() {
 	for _, p := range f.unsynced {
-		p.replica.syncFollowed(func() {
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			f.mark(p)
-		})
+		p.replica.syncFollowed(p.mark)
 	}
 	clear(f.unsynced)
 	f.unsynced = f.unsynced[:0]
@@ -377,13 +369,6 @@ func (f *fetcher) forget(request *kmsg.FetchRequest) {
 		t.Partitions = []int32{k.partition}
 		request.ForgottenTopics = append(request.ForgottenTopics, t)
 	}
-}
-
-func nextSessionEpoch(epoch int32) int32 {
-	if epoch == 1<<31-1 {
-		return 1
-	}
-	return epoch + 1
 }
 
 // restart begins a new session after a failure.
@@ -493,9 +478,7 @@ func (f *fetcher) takePartition(number int64, k key, t *kmsg.FetchResponseTopicP
 		f.grown = append(f.grown, p)
 	case FollowMoved:
 		p.failures = 0
-		f.mu.Lock()
-		f.mark(p)
-		f.mu.Unlock()
+		p.mark()
 	case FollowBackOff, FollowStale:
 		f.markLater(p)
 	}
