@@ -7,8 +7,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/leatlog/leat/broker/internal/log/replica"
-	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/net/server"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -48,7 +46,7 @@ func newMetrics(b *Broker) *metrics {
 		Help: "Time from the arrival of a request until its response was sent, by API.", Buckets: prometheus.ExponentialBuckets(0.00025, 4, 9)}, []string{"api"})
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		m.connections, m.refused, m.received, m.sent, m.syncs, took,
-		collector(b.collectTopics), collector(b.collectHealth), b.BackupMetrics())
+		collector(b.collectNode), collector(b.collectLogs), collector(b.collectTopics), collector(b.collectHealth), b.BackupMetrics())
 	for key := range m.took {
 		m.took[key] = sync.OnceValue(func() prometheus.Observer { return took.WithLabelValues(wire.Name(int16(key))) })
 	}
@@ -57,7 +55,6 @@ func newMetrics(b *Broker) *metrics {
 	m.waited = m.bySetting("limit_wait_seconds_total", "Time that requests waited because a limit was reached, by setting.", "queued.max.request.bytes")
 	m.expired = m.bySetting("limit_expired_ids_total", "Idle IDs that were expired early because a limit was "+
 		"reached, by setting.", "max.producer.ids", "max.transactional.ids")
-	m.gauges(b)
 	return m
 }
 
@@ -71,70 +68,63 @@ func (m *metrics) bySetting(name, help string, settings ...string) *prometheus.C
 	return counters
 }
 
-// gauges registers the metrics that are read at each scrape.
-func (m *metrics) gauges(b *Broker) {
-	gauge := func(name, help string, value func() float64) {
-		m.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "leat", Name: name, Help: help}, value))
-	}
-	gauge("ready", "1 while the broker serves clients.", func() float64 { return truth(b.Ready()) })
-	gauge("controller_active", "1 on the active controller.", func() float64 { return truth(b.node.Controller.Active()) })
-	gauge("metadata_offset", "Offset of the last applied metadata entry.", func() float64 { return float64(b.node.Log.Image().Offset()) })
-	gauge("topics", "Topics in the cluster.", func() float64 { return float64(b.node.Log.Image().TopicCount()) })
-	gauge("partitions", "Partitions in the cluster.", func() float64 { return float64(b.node.Log.Image().PartitionCount()) })
-	gauge("directory_damaged", "1 if the data directory accepts no writes because its disk failed.",
-		func() float64 { return truth(b.directory.Damaged() != nil) })
-	gauge("disk_hung", "1 while a disk operation has been running for longer than disk.timeout.ms.", func() float64 { return truth(b.node.Disk.Hung() != nil) })
-	gauge("flush_sync", "1 if records are synced to disk before they are acknowledged, which is the default.", func() float64 { return truth(b.cfg.Flush == FlushSync) })
-	gauge("disk_free_bytes", "Free space for the data directory in bytes.", b.fromDisk(func() (float64, error) {
+// collectNode reports the state of this node and its disk.
+func (b *Broker) collectNode(out scrape) {
+	image := b.node.Log.Image()
+	out.gauge("ready", nil, truth(b.Ready()), "1 while the broker serves clients.")
+	out.gauge("controller_active", nil, truth(b.node.Controller.Active()), "1 on the active controller.")
+	out.gauge("metadata_offset", nil, float64(image.Offset()), "Offset of the last applied metadata entry.")
+	out.gauge("topics", nil, float64(image.TopicCount()), "Topics in the cluster.")
+	out.gauge("partitions", nil, float64(image.PartitionCount()), "Partitions in the cluster.")
+	out.gauge("directory_damaged", nil, truth(b.directory.Damaged() != nil), "1 if the data directory accepts no writes because its disk failed.")
+	out.gauge("disk_hung", nil, truth(b.node.Disk.Hung() != nil), "1 while a disk operation has been running for longer than disk.timeout.ms.")
+	out.gauge("flush_sync", nil, truth(b.cfg.Flush == FlushSync), "1 if records are synced to disk before they are acknowledged, which is the default.")
+	free := b.fromDisk(func() (float64, error) {
 		free, _, err := b.directory.Space()
 		return float64(free), err
-	}))
-	m.background(gauge, b)
+	})
+	out.gauge("disk_free_bytes", nil, free, "Free space for the data directory in bytes.")
 }
 
-// background registers the compaction and verification metrics.
-func (m *metrics) background(gauge func(name, help string, value func() float64), b *Broker) {
-	counter := func(name, help string, value func() int64) {
-		m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: "leat", Name: name, Help: help}, func() float64 { return float64(value()) }))
-	}
-	compaction := func() storage.CleanerStats { return b.node.Replicas.Compaction() }
-	counter("compaction_runs_total", "Number of log compactions.", func() int64 { return compaction().Runs })
-	counter("compaction_failures_total", "Number of failed log compactions. The log has the reasons.", func() int64 { return compaction().Failures })
-	counter("compaction_read_bytes_total", "Bytes read by compaction.", func() int64 { return compaction().BytesRead })
-	counter("compaction_written_bytes_total", "Bytes written by compaction.", func() int64 { return compaction().BytesWritten })
-	counter("compaction_removed_records_total", "Records removed by compaction.", func() int64 { return compaction().RecordsRemoved })
-	counter("compaction_unreadable_batches_total", "Batches that compaction kept because it cannot read them. Each compaction counts them again.", func() int64 { return compaction().Unreadable })
-	counter("compaction_postponed_deletions_total", "Tombstones and transaction markers that compaction kept because it cannot read an earlier batch. Each compaction counts them again.", func() int64 { return compaction().Postponed })
-	gauge("compaction_max_dirty_ratio", "Largest share of a log that is not compacted yet, from 0 to 1, at the last check.", func() float64 { return compaction().MaxDirtyRatio })
-	gauge("compaction_working", "1 while a log is being compacted.", func() float64 { return truth(compaction().Working) })
-	counter("compaction_recopied_replicas_total", "Number of replicas that were copied again because they had missed tombstones or transaction markers.", func() int64 { return b.node.Replicas.Recopies() })
+// collectLogs reports on the compaction, damage and verification of this node's logs.
+func (b *Broker) collectLogs(out scrape) {
+	compaction := b.node.Replicas.Compaction()
+	out.counter("compaction_runs_total", nil, compaction.Runs, "Number of log compactions.")
+	out.counter("compaction_failures_total", nil, compaction.Failures, "Number of failed log compactions. The log has the reasons.")
+	out.counter("compaction_read_bytes_total", nil, compaction.BytesRead, "Bytes read by compaction.")
+	out.counter("compaction_written_bytes_total", nil, compaction.BytesWritten, "Bytes written by compaction.")
+	out.counter("compaction_removed_records_total", nil, compaction.RecordsRemoved, "Records removed by compaction.")
+	out.counter("compaction_unreadable_batches_total", nil, compaction.Unreadable, "Batches that compaction kept because it cannot read them. Each compaction counts them again.")
+	out.counter("compaction_postponed_deletions_total", nil, compaction.Postponed, "Tombstones and transaction markers that compaction kept because it cannot read an earlier batch. Each compaction counts them again.")
+	out.gauge("compaction_max_dirty_ratio", nil, compaction.MaxDirtyRatio, "Largest share of a log that is not compacted yet, from 0 to 1, at the last check.")
+	out.gauge("compaction_working", nil, truth(compaction.Working), "1 while a log is being compacted.")
+	out.counter("compaction_recopied_replicas_total", nil, b.node.Replicas.Recopies(), "Number of replicas that were copied again because they had missed tombstones or transaction markers.")
 
-	counter("disk_full_errors_total", "Number of writes that failed for lack of space.", func() int64 { return b.node.Replicas.DiskFullErrors() })
-	counter("doubtful_logs_total", "Number of logs found at startup to be damaged or too short, "+
-		"or to end in an unreadable write.", func() int64 { return b.node.Replicas.Doubts() })
-	counter("unclean_elections_total", "Number of leaders that this controller has elected although they may lack committed records.", func() int64 { return b.node.Controller.UncleanElections() })
-	gauge("truncated_logs", "Directories with committed records that a replica had to remove because its leader lacked them. They count until they are restored or deleted.", b.fromDisk(func() (float64, error) {
+	out.counter("disk_full_errors_total", nil, b.node.Replicas.DiskFullErrors(), "Number of writes that failed for lack of space.")
+	out.counter("doubtful_logs_total", nil, b.node.Replicas.Doubts(), "Number of logs found at startup to be damaged or too short, "+
+		"or to end in an unreadable write.")
+	out.counter("unclean_elections_total", nil, b.node.Controller.UncleanElections(), "Number of leaders that this controller has elected although they may lack committed records.")
+	truncated := b.fromDisk(func() (float64, error) {
 		list, err := b.directory.Truncated()
 		return float64(len(list)), err
-	}))
+	})
+	out.gauge("truncated_logs", nil, truncated, "Directories with committed records that a replica had to remove because its leader lacked them. They count until they are restored or deleted.")
 
-	verification := func() replica.Verification { return b.node.Replicas.Verification() }
-	counter("verification_passes_total", "Number of completed verifications of all logs on this node.", func() int64 { return verification().Passes })
-	counter("verification_read_bytes_total", "Bytes read by verification.", func() int64 { return verification().Bytes })
-	counter("verification_damage_total", "Number of damaged ranges found. "+
-		"Unrepaired damage is counted again by each verification.", func() int64 { return verification().Damage })
+	verification := b.node.Replicas.Verification()
+	out.counter("verification_passes_total", nil, verification.Passes, "Number of completed verifications of all logs on this node.")
+	out.counter("verification_read_bytes_total", nil, verification.Bytes, "Bytes read by verification.")
+	out.counter("verification_damage_total", nil, verification.Damage, "Number of damaged ranges found. "+
+		"Unrepaired damage is counted again by each verification.")
 }
 
-// fromDisk returns a gauge's function for a value that is read from the disk. The value is -1 if the disk hangs or fails.
-func (b *Broker) fromDisk(read func() (float64, error)) func() float64 {
-	return func() float64 {
-		if b.node.Disk.Hung() == nil {
-			if value, err := read(); err == nil {
-				return value
-			}
+// fromDisk returns a value that is read from the disk, or -1 if the disk hangs or fails.
+func (b *Broker) fromDisk(read func() (float64, error)) float64 {
+	if b.node.Disk.Hung() == nil {
+		if value, err := read(); err == nil {
+			return value
 		}
-		return -1
 	}
+	return -1
 }
 
 func truth(v bool) float64 {
