@@ -12,12 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
@@ -339,24 +336,10 @@ func fence(ctx context.Context, s *command.Session, id string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
-	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID = &id
-	req.TransactionTimeoutMillis = d.TimeoutMillis
-	req.ProducerID = -1
-	req.ProducerEpoch = -1
-	for {
-		resp, err := req.RequestWith(ctx, s)
-		if err == nil {
-			err = kerr.ErrorForCode(resp.ErrorCode)
-		}
-		// Retry on CONCURRENT_TRANSACTIONS, which means that the abort is still in progress.
-		if err == nil || (!errors.Is(err, kerr.ConcurrentTransactions) && !kerr.IsRetriable(err)) {
-			return err
-		}
-		if !pause.For(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("fence the producer of transactional id %q: %w", id, err)
-		}
+	if err := s.Fence(ctx, id, time.Duration(d.TimeoutMillis)*time.Millisecond); err != nil {
+		return fmt.Errorf("fence the producer of transactional id %q: %w", id, err)
 	}
+	return nil
 }
 
 // endInPartition commits or aborts a transaction in one partition (KIP-664).
