@@ -78,21 +78,15 @@ const (
 	CodecZstd
 )
 
+// codecNames holds the names of the codecs in Kafka's configuration.
+var codecNames = []string{CodecNone: "none", CodecGzip: "gzip", CodecSnappy: "snappy", CodecLZ4: "lz4", CodecZstd: "zstd"}
+
 // String returns the name of the codec in Kafka's configuration.
 func (c Codec) String() string {
-	switch c {
-	case CodecNone:
-		return "none"
-	case CodecGzip:
-		return "gzip"
-	case CodecSnappy:
-		return "snappy"
-	case CodecLZ4:
-		return "lz4"
-	case CodecZstd:
-		return "zstd"
+	if c < 0 || int(c) >= len(codecNames) {
+		return fmt.Sprintf("codec %d", int8(c))
 	}
-	return fmt.Sprintf("codec %d", int8(c))
+	return codecNames[c]
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

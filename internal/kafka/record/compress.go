@@ -1,6 +1,7 @@
 package record
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"sync"
@@ -45,14 +46,6 @@ var (
 	}}
 )
 
-// sliceWriter appends to a slice.
-type sliceWriter struct{ bytes []byte }
-
-func (w *sliceWriter) Write(p []byte) (int, error) {
-	w.bytes = append(w.bytes, p...)
-	return len(p), nil
-}
-
 // Compress appends the compressed bytes of src to dst.
 func Compress(dst []byte, codec Codec, src []byte) ([]byte, error) {
 	switch codec {
@@ -61,7 +54,7 @@ func Compress(dst []byte, codec Codec, src []byte) ([]byte, error) {
 	case CodecGzip:
 		w := gzipWriters.Get().(*gzip.Writer)
 		defer gzipWriters.Put(w)
-		out := &sliceWriter{bytes: dst}
+		out := bytes.NewBuffer(dst)
 		w.Reset(out)
 		return writeAll(out, w, src)
 	case CodecSnappy:
@@ -74,7 +67,7 @@ func Compress(dst []byte, codec Codec, src []byte) ([]byte, error) {
 	case CodecLZ4:
 		w := lz4Writers.Get().(*lz4.Writer)
 		defer lz4Writers.Put(w)
-		out := &sliceWriter{bytes: dst}
+		out := bytes.NewBuffer(dst)
 		w.Reset(out)
 		return writeAll(out, w, src)
 	case CodecZstd:
@@ -85,12 +78,12 @@ func Compress(dst []byte, codec Codec, src []byte) ([]byte, error) {
 	return dst, fmt.Errorf("%w: %d", ErrCodec, codec)
 }
 
-func writeAll(out *sliceWriter, w io.WriteCloser, src []byte) ([]byte, error) {
+func writeAll(out *bytes.Buffer, w io.WriteCloser, src []byte) ([]byte, error) {
 	if _, err := w.Write(src); err != nil {
-		return out.bytes, err
+		return out.Bytes(), err
 	}
 	if err := w.Close(); err != nil {
-		return out.bytes, err
+		return out.Bytes(), err
 	}
-	return out.bytes, nil
+	return out.Bytes(), nil
 }

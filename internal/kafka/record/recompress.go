@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // Recompress appends a copy of the batch to dst, compressed with a different codec. It returns [ErrCorrupt] if the
@@ -45,10 +46,8 @@ func (b Batch) setCodec(codec Codec) {
 
 // ParseCodec returns the codec with that name in Kafka's configuration.
 func ParseCodec(name string) (Codec, bool) {
-	for codec := CodecNone; codec <= CodecZstd; codec++ {
-		if codec.String() == name {
-			return codec, true
-		}
+	if n := slices.Index(codecNames, name); n >= 0 {
+		return Codec(n), true
 	}
 	return CodecNone, name == "uncompressed"
 }
