@@ -19,18 +19,18 @@ type AppendInfo struct {
 	Duplicate bool
 }
 
-// Append appends batches as the leader in the given epoch. It validates each batch's CRC and sequence numbers, and
+// Append appends one batch as the leader in the given epoch. It validates the batch's CRC and sequence numbers, and
 // enforces the log's configuration. It sets the base offset, the leader epoch and, if configured, the append time in
-// place. It appends either all batches or none, and doesn't retain the bytes.
+// place. It doesn't retain the bytes.
 //
 // It can fail with:
 //
-//   - record.ErrCRC, ErrCorrupt, ErrMagic, ErrCodec or ErrTruncated if a batch is malformed.
+//   - record.ErrCRC, ErrCorrupt, ErrMagic, ErrCodec or ErrTruncated if the batch is malformed.
 //   - ErrInvalidBatch, ErrRecordTooLarge, ErrInvalidTimestamp, ErrOutOfOrderSequence, ErrInvalidProducerEpoch,
-//     ErrInvalidTxnState or ErrCoordinatorFenced if a batch isn't allowed.
+//     ErrInvalidTxnState or ErrCoordinatorFenced if the batch isn't allowed.
 //   - ErrFenced or ErrClosed if the log isn't writable.
 //   - vfs.ErrNoSpace if the disk is full. The log is unchanged, and later appends may succeed.
-func (l *Log) Append(batches []byte, epoch int32) (AppendInfo, error) {
+func (l *Log) Append(data []byte, epoch int32) (AppendInfo, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	info := AppendInfo{BaseOffset: l.end.Load(), LogAppendTime: -1}
@@ -40,46 +40,33 @@ func (l *Log) Append(batches []byte, epoch int32) (AppendInfo, error) {
 	if err := l.checkEpoch(epoch); err != nil {
 		return info, err
 	}
-	l.updates = l.updates[:0]
-	next := info.BaseOffset
-	for rest := batches; ; {
-		batch, after, err := record.Parse(rest)
-		if err != nil {
-			return info, err
-		}
-		if old, duplicate, err := l.checkBatch(batch, len(after) == 0 && len(l.updates) == 0); err != nil {
-			return info, err
-		} else if duplicate {
-			info.BaseOffset = old.lastOffset - int64(old.offsetDelta)
-			info.LastOffset = old.lastOffset
-			info.Duplicate = true
-			if l.config().LogAppendTime {
-				info.LogAppendTime = old.timestamp
-			}
-			return info, nil
-		}
-		batch.SetBaseOffset(next)
-		batch.SetLeaderEpoch(epoch)
-		if l.config().LogAppendTime {
-			if info.LogAppendTime < 0 {
-				info.LogAppendTime = l.env.Now().UnixMilli()
-			}
-			batch.SetLogAppendTime(info.LogAppendTime)
-		}
-		if err := l.checkProducer(batch); err != nil {
-			return info, err
-		}
-		next = batch.NextOffset()
-		rest = after
-		if len(rest) == 0 {
-			break
-		}
-	}
-	info.LastOffset = next - 1
-	if err := l.write(batches, info.BaseOffset, next); err != nil {
+	batch, err := l.checkBatch(data)
+	if err != nil {
 		return info, err
 	}
-	return info, nil
+	if old, duplicate := l.producers.duplicate(batch); duplicate {
+		info.BaseOffset = old.lastOffset - int64(old.offsetDelta)
+		info.LastOffset = old.lastOffset
+		info.Duplicate = true
+		if l.config().LogAppendTime {
+			info.LogAppendTime = old.timestamp
+		}
+		return info, nil
+	}
+	if err := l.checkTime(batch); err != nil {
+		return info, err
+	}
+	batch.SetBaseOffset(info.BaseOffset)
+	batch.SetLeaderEpoch(epoch)
+	if l.config().LogAppendTime {
+		info.LogAppendTime = l.env.Now().UnixMilli()
+		batch.SetLogAppendTime(info.LogAppendTime)
+	}
+	if err := l.checkProducer(batch); err != nil {
+		return info, err
+	}
+	info.LastOffset = batch.LastOffset()
+	return info, l.write(batch, info.BaseOffset, batch.NextOffset())
 }
 
 // AppendFollower appends batches fetched from the leader, keeping their offsets and epochs. It checks that they are
@@ -156,36 +143,32 @@ func (l *Log) checkEpoch(epoch int32) error {
 	return nil
 }
 
-// checkBatch validates a client's batch. lone is true if the append consists of just this batch, which is the only
-// case in which duplicates are detected.
-func (l *Log) checkBatch(b record.Batch, lone bool) (old producerBatch, duplicate bool, err error) {
-	if len(b) > l.config().MaxBatchBytes {
-		return old, false, fmt.Errorf("%w: %d bytes, at most %d", ErrRecordTooLarge, len(b), l.config().MaxBatchBytes)
+// checkBatch checks that data is exactly one valid batch that a leader may append.
+func (l *Log) checkBatch(data []byte) (record.Batch, error) {
+	b, rest, err := record.Parse(data)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(rest) > 0:
+		return nil, fmt.Errorf("%w: %d bytes follow it", ErrInvalidBatch, len(rest))
+	case len(b) > l.config().MaxBatchBytes:
+		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrRecordTooLarge, len(b), l.config().MaxBatchBytes)
 	}
 	if err := b.Validate(); err != nil {
-		return old, false, err
+		return nil, err
 	}
 	if count := b.Count(); count < 1 || b.LastOffsetDelta() != count-1 {
-		return old, false, fmt.Errorf("%w: %d records with last offset delta %d", ErrInvalidBatch, count, b.LastOffsetDelta())
+		return nil, fmt.Errorf("%w: %d records with last offset delta %d", ErrInvalidBatch, count, b.LastOffsetDelta())
 	}
-	if lone && b.ProducerID() >= 0 {
-		if p, known := l.producers.byID[b.ProducerID()]; known {
-			if old, duplicate = p.duplicate(b); duplicate {
-				return old, true, nil
-			}
-		}
-	}
-	return old, false, l.checkTime(b)
+	return b, nil
 }
 
 // IsRetry reports whether Append would treat b as a duplicate.
-func (l *Log) IsRetry(b record.Batch) (retry bool) {
+func (l *Log) IsRetry(b record.Batch) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p, known := l.producers.byID[b.ProducerID()]; known {
-		_, retry = p.duplicate(b)
-	}
-	return retry
+	_, duplicate := l.producers.duplicate(b)
+	return duplicate
 }
 
 // checkTime checks that the batch's first and maximum timestamps are within the configured limits.
@@ -208,43 +191,23 @@ func (l *Log) checkTime(b record.Batch) error {
 	return nil
 }
 
-// checkProducer validates a batch against its producer's state. The effects of earlier batches in the same append
-// haven't been applied yet, so they are staged in l.updates.
+// checkProducer validates a batch against its producer's state.
 func (l *Log) checkProducer(b record.Batch) error {
-	id := b.ProducerID()
-	if id < 0 {
+	if b.ProducerID() < 0 {
 		return nil
 	}
-	var state *producer
-	for i := range l.updates {
-		if l.updates[i].id == id {
-			state = &l.updates[i]
-		}
+	state, known := l.producers.byID[b.ProducerID()]
+	if !known {
+		state = new(newProducer(b.ProducerID()))
 	}
-	if state == nil {
-		if known, ok := l.producers.byID[id]; ok {
-			l.updates = append(l.updates, *known)
-		} else {
-			l.updates = append(l.updates, newProducer(id))
-		}
-		state = &l.updates[len(l.updates)-1]
+	if !b.IsControl() {
+		return state.check(b)
 	}
-	if b.IsControl() {
-		marker, ok, err := parseMarker(b)
-		if err != nil || !ok {
-			return err
-		}
-		if err := state.checkMarker(b, marker); err != nil {
-			return err
-		}
-		state.appendMarker(b, marker)
-		return nil
-	}
-	if err := state.check(b); err != nil {
+	marker, ok, err := parseMarker(b)
+	if err != nil || !ok {
 		return err
 	}
-	state.append(b)
-	return nil
+	return state.checkMarker(b, marker)
 }
 
 // write appends batches that have been checked and updates everything that is derived from them.

@@ -43,7 +43,7 @@ func TestRefusedBatches(t *testing.T) {
 		"nothing":         {nil, record.ErrTruncated},
 		"cut":             {batchOf(1, 100, "x")[:100], record.ErrTruncated},
 		"checksum":        {broken, record.ErrCRC},
-		"second is bad":   {append(batchOf(1, 100, "x"), broken...), record.ErrCRC},
+		"two batches":     {append(batchOf(1, 100, "x"), batchOf(1, 100, "y")...), ErrInvalidBatch},
 		"too large":       {batchOf(1, 600, "x"), ErrRecordTooLarge},
 		"no records":      {empty, ErrInvalidBatch},
 		"gap":             {gap.Build(nil), ErrInvalidBatch},

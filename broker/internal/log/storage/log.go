@@ -107,7 +107,6 @@ type Log struct {
 	// unnamed is true while a new log's directory entries aren't durable. Creating a log skips that sync, so a crash
 	// before the log's first sync may remove it.
 	unnamed bool
-	updates []producer // reused by appends
 	// owner holds the topic ID if partition.metadata is unreadable, so that a reset can rewrite the file. Otherwise it is
 	// nil.
 	owner *[16]byte

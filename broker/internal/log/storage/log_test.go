@@ -61,9 +61,9 @@ func idempotentBatch(id int64, epoch int16, sequence int32, records int) []byte 
 	return b.Build(nil)
 }
 
-func mustAppend(t testing.TB, l *Log, batches []byte) AppendInfo {
+func mustAppend(t testing.TB, l *Log, batch []byte) AppendInfo {
 	t.Helper()
-	info, err := l.Append(batches, max(l.LatestEpoch(), 0))
+	info, err := l.Append(batch, max(l.LatestEpoch(), 0))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -56,8 +56,9 @@ func (p *producer) lastSequence() int32 {
 }
 
 // duplicate returns the original batch if b is a retry.
-func (p *producer) duplicate(b record.Batch) (producerBatch, bool) {
-	if b.ProducerEpoch() != p.epoch || b.BaseSequence() == record.NoSequence {
+func (s *producers) duplicate(b record.Batch) (producerBatch, bool) {
+	p := s.byID[b.ProducerID()]
+	if p == nil || b.ProducerEpoch() != p.epoch || b.BaseSequence() == record.NoSequence {
 		return producerBatch{}, false
 	}
 	for _, old := range p.batches[:p.count] {

@@ -96,8 +96,12 @@ func TestAgainstModel(t *testing.T) {
 				if rapid.Bool().Draw(t, "as follower") {
 					check(l.AppendFollower(appended))
 				} else {
-					_, err := l.Append(appended, epoch)
-					check(err)
+					for len(appended) > 0 {
+						size := record.SizeOf(appended)
+						_, err := l.Append(appended[:size], epoch)
+						check(err)
+						appended = appended[size:]
+					}
 				}
 			},
 			"sync": func(*rapid.T) {
