@@ -37,11 +37,8 @@ const (
 	maxPartitionMetadata  = 4096
 )
 
-func appendCheckpointHeader(dst []byte, entries int) []byte {
-	dst = strconv.AppendInt(dst, checkpointVersion, 10)
-	dst = append(dst, '\n')
-	dst = strconv.AppendInt(dst, int64(entries), 10)
-	return append(dst, '\n')
+func checkpointHeader(entries int) []byte {
+	return fmt.Appendf(nil, "%d\n%d\n", checkpointVersion, entries)
 }
 
 // parseCheckpoint calls entry with each line's fields. It fails if the number of lines doesn't match the header.
@@ -87,7 +84,7 @@ func parseField(fields [][]byte, i int) (int64, error) {
 // CRC-32C. Otherwise a flipped bit could move the start offset past the end of the log, which would empty the log.
 func encodeOffset(topic string, partition int32, offset int64) []byte {
 	entry := fmt.Sprintf("%s %d %d", topic, partition, offset)
-	return fmt.Appendf(appendCheckpointHeader(nil, 1), "%s %s\n", entry, sumOf(entry))
+	return fmt.Appendf(checkpointHeader(1), "%s %s\n", entry, sumOf(entry))
 }
 
 func sumOf(entry string) string {
@@ -152,9 +149,5 @@ func (l *Log) readOffset(name string) (int64, bool, error) {
 
 // writeOffset writes one of the log's offset checkpoints. If durably is true, it syncs the file and the directory.
 func (l *Log) writeOffset(name string, offset int64, durably bool) error {
-	data := encodeOffset(l.topic, l.partition, offset)
-	if durably {
-		return vfs.ReplaceFile(&l.fs, l.dir, name, data)
-	}
-	return vfs.WriteFile(&l.fs, l.path(name), data, false)
+	return writeFile(&l.fs, l.dir, name, encodeOffset(l.topic, l.partition, offset), durably)
 }

@@ -26,7 +26,7 @@ func (d *Directory) WriteCommitted(list []Committed) error {
 	if err := d.Damaged(); err != nil {
 		return err
 	}
-	data := appendCheckpointHeader(nil, len(list))
+	data := checkpointHeader(len(list))
 	for _, c := range list {
 		entry := fmt.Sprintf("%s %d %d %x", c.Topic, c.Partition, c.Offset, c.TopicID)
 		data = fmt.Appendf(data, "%s %s\n", entry, sumOf(entry))

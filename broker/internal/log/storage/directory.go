@@ -277,33 +277,24 @@ var ErrStaleLog = errors.New("storage: log of a deleted topic of the same name")
 // acknowledged, and a crash may have left incomplete files.
 func (d *Directory) wasSynced(dir string) bool {
 	names, err := d.env.FS.List(dir)
-	if err != nil || slices.Contains(names, recoveryPointName) {
+	bases := offsetsIn(names, logSuffix)
+	if err != nil || slices.Contains(names, recoveryPointName) || len(bases) > 1 {
 		return true
 	}
-	segments := 0
-	for _, name := range names {
-		base, ok := parseSegmentName(name, logSuffix)
-		if !ok {
-			continue
-		}
-		f, err := d.env.FS.Open(path.Join(dir, name))
-		if err != nil {
-			return true
-		}
-		size, err := f.Size()
-		if err != nil {
-			f.Close()
-			return true
-		}
-		point, hasSyncPoint, err := (&segment{base: base}).readSyncPoint(f, size)
-		f.Close()
-		segments++
-		hasSyncedRecords := hasSyncPoint && point.offset > base
-		if err != nil || segments > 1 || hasSyncedRecords {
-			return true
-		}
+	if len(bases) == 0 {
+		return false
 	}
-	return false
+	f, err := d.env.FS.Open(path.Join(dir, segmentName(bases[0], logSuffix)))
+	if err != nil {
+		return true
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil {
+		return true
+	}
+	point, hasSyncPoint, err := (&segment{base: bases[0]}).readSyncPoint(f, size)
+	return err != nil || (hasSyncPoint && point.offset > bases[0])
 }
 
 func (d *Directory) create(dir string, id [16]byte) error {

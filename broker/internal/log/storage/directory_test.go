@@ -428,7 +428,7 @@ func TestLogThatIsDamagedBeforeItsFirstSyncKeepsItsTopicID(t *testing.T) {
 	disk := vfs.NewMem()
 	l := mustLog(t, mustOpenDirectory(t, disk), "a", 0, 1)
 	mustAppend(t, l, batchOf(1, 10, "never synced"))
-	must(writeFinding(disk, l.Dir(), incompleteName, "a part of the journal is lost", false))
+	must(writeFile(disk, l.Dir(), incompleteName, []byte("a part of the journal is lost"), false))
 	must(vfs.WriteFile(disk, l.path(partitionMetadata), nil, false)) // as the power failure has left it
 
 	disk = disk.Kill()

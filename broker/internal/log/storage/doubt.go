@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"io/fs"
-	"path"
 	"sync/atomic"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
@@ -36,14 +35,6 @@ const (
 const doubtAdvice = "After a power failure this is expected, and such a write was never acknowledged. If the disk has damaged it instead, " +
 	"its records are copied from another replica, or are lost if there is none"
 
-// writeFinding creates a marker file that flags a log as doubtful, unproven or incomplete.
-func writeFinding(disk vfs.FS, dir, name, text string, durably bool) error {
-	if durably {
-		return vfs.ReplaceFile(disk, dir, name, []byte(text))
-	}
-	return vfs.WriteFile(disk, path.Join(dir, name), []byte(text), false)
-}
-
 // readIncomplete returns why the log is incomplete, or nil.
 func (l *Log) readIncomplete() (reason, err error) {
 	text, err := l.readIfExists(incompleteName)
@@ -70,7 +61,7 @@ func (l *Log) mark(flag *atomic.Bool, name string) error {
 	if l.env.directory == nil || flag.Swap(true) {
 		return nil
 	}
-	if err := writeFinding(&l.fs, l.dir, name, "", true); !errors.Is(err, vfs.ErrNoSpace) {
+	if err := writeFile(&l.fs, l.dir, name, nil, true); !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
 	return nil // a full disk must not prevent startup, and the file matters only after another crash

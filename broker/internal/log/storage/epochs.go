@@ -107,7 +107,7 @@ func (e *epochs) truncateStart(start int64) {
 }
 
 func (e *epochs) encode() []byte {
-	b := appendCheckpointHeader(nil, len(e.entries))
+	b := checkpointHeader(len(e.entries))
 	for _, entry := range e.entries {
 		b = fmt.Appendf(b, "%d %d\n", entry.epoch, entry.start)
 	}

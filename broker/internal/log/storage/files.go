@@ -203,3 +203,11 @@ func syncParents(fsys vfs.FS, dir string) error {
 	}
 	return nil
 }
+
+// writeFile writes a small file. If durably is true, it replaces the file atomically, and syncs it and the directory.
+func writeFile(disk vfs.FS, dir, name string, data []byte, durably bool) error {
+	if durably {
+		return vfs.ReplaceFile(disk, dir, name, data)
+	}
+	return vfs.WriteFile(disk, path.Join(dir, name), data, false)
+}

@@ -24,7 +24,7 @@ const inventoryName = "segments-checkpoint"
 // inventory encodes the list of full segments. The caller holds mu or has the only reference to the log.
 func (l *Log) inventory() []byte {
 	full := l.segments[:len(l.segments)-1]
-	data := appendCheckpointHeader(nil, len(full))
+	data := checkpointHeader(len(full))
 	for _, s := range full {
 		entry := fmt.Sprintf("%d %d", s.base, s.size.Load())
 		data = fmt.Appendf(data, "%s %s\n", entry, sumOf(entry))

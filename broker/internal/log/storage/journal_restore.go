@@ -143,10 +143,8 @@ func (r *restoring) restoreLog(name string, entries []journaled) error {
 		return err
 	}
 	s := &segment{base: -1}
-	for _, file := range files {
-		if base, ok := parseSegmentName(file, logSuffix); ok {
-			s.base = max(s.base, base)
-		}
+	if bases := offsetsIn(files, logSuffix); len(bases) > 0 {
+		s.base = bases[len(bases)-1]
 	}
 	s.file = handle{dir: dir, base: s.base, suffix: logSuffix}
 	// If the topic ID is unreadable, the log will be fenced when it is opened. Restore its records anyway, so that it can
@@ -176,10 +174,10 @@ func (r *restoring) restoreLog(name string, entries []journaled) error {
 		if r.kept != "" {
 			found.lost += " (the journal is kept in " + r.kept + ")"
 		}
-		return writeFinding(r.disk, dir, incompleteName, found.lost, !r.together)
+		return writeFile(r.disk, dir, incompleteName, []byte(found.lost), !r.together)
 	case found.doubtful:
 		r.doubtful++
-		return writeFinding(r.disk, dir, doubtfulName, "", !r.together)
+		return writeFile(r.disk, dir, doubtfulName, nil, !r.together)
 	}
 	return nil
 }

@@ -31,8 +31,9 @@ func (l *Log) load() error {
 	if names, err = l.finishSwaps(names); err != nil {
 		return err
 	}
-	bases, snapshots, err := l.sortFiles(names)
-	if err != nil {
+	bases := offsetsIn(names, logSuffix)
+	snapshots := offsetsIn(names, snapshotSuffix)
+	if err := l.removeLeftovers(names, bases); err != nil {
 		return err
 	}
 	start, _, err := l.readOffset(logStartName)
@@ -167,37 +168,21 @@ func (l *Log) syncNames() error {
 	return syncParents(&l.fs, l.dir)
 }
 
-// sortFiles returns the base offsets of the segments and the offsets of the producer snapshots,
-// sorted. It removes incomplete files.
-func (l *Log) sortFiles(names []string) (bases, snapshots []int64, err error) {
-	var derived []string
+// removeLeftovers removes incomplete files, and the indexes of segments that don't exist. bases must be sorted.
+func (l *Log) removeLeftovers(names []string, bases []int64) error {
 	for _, name := range names {
-		if base, ok := parseSegmentName(name, logSuffix); ok {
-			bases = append(bases, base)
-		} else if at, ok := parseSegmentName(name, snapshotSuffix); ok {
-			snapshots = append(snapshots, at)
-		} else if strings.HasSuffix(name, vfs.TemporarySuffix) {
-			if err := l.fs.Remove(l.path(name)); err != nil {
-				return nil, nil, err
-			}
-		} else {
-			derived = append(derived, name)
-		}
-	}
-	slices.Sort(bases)
-	slices.Sort(snapshots)
-	for _, name := range derived {
-		for _, suffix := range []string{indexSuffix, timesSuffix, abortedSuffix} {
+		isOrphan := slices.ContainsFunc([]string{indexSuffix, timesSuffix, abortedSuffix}, func(suffix string) bool {
 			base, ok := parseSegmentName(name, suffix)
-			if _, found := slices.BinarySearch(bases, base); !ok || found {
-				continue
-			}
+			_, found := slices.BinarySearch(bases, base)
+			return ok && !found
+		})
+		if isOrphan || strings.HasSuffix(name, vfs.TemporarySuffix) {
 			if err := l.fs.Remove(l.path(name)); err != nil {
-				return nil, nil, err
+				return err
 			}
 		}
 	}
-	return bases, snapshots, nil
+	return nil
 }
 
 func newestSnapshot(snapshots []int64) int64 {
@@ -373,15 +358,9 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 }
 
 // listSnapshots returns the offsets of the producer snapshots, oldest first.
-func (l *Log) listSnapshots() (list []int64, err error) {
+func (l *Log) listSnapshots() ([]int64, error) {
 	names, err := l.fs.List(l.dir)
-	for _, name := range names {
-		if at, ok := parseSegmentName(name, snapshotSuffix); ok {
-			list = append(list, at)
-		}
-	}
-	slices.Sort(list)
-	return list, err
+	return offsetsIn(names, snapshotSuffix), err
 }
 
 var errDone = errors.New("storage: done")

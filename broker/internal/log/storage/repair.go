@@ -101,7 +101,7 @@ func Repair(env Env, root, name string, options RepairOptions) (result Repaired,
 		err = rebuild(env, fresh, s, transactions)
 	}
 	if err == nil {
-		result.Original, err = d.setAside(name)
+		result.Original, err = d.moveLog(name, path.Join(root, damagedName, d.env.Now().UTC().Format(timeFormat)))
 	}
 	return result, errors.Join(err, d.finishRepair())
 }
@@ -193,16 +193,16 @@ func rebuild(env Env, dir string, s *salvage, transactions *fates) (err error) {
 	return l.AdvanceStart(s.start)
 }
 
-// setAside durably moves a log to the "damaged" directory, and returns its new path.
-func (d *Directory) setAside(name string) (string, error) {
-	dir := path.Join(d.root, damagedName, d.env.Now().UTC().Format(timeFormat))
-	if err := makeDir(d.env.FS, dir); err != nil {
+// moveLog durably moves a log that isn't open into the directory parent, which it creates. It returns the new path.
+func (d *Directory) moveLog(name, parent string) (string, error) {
+	if err := makeDir(d.env.FS, parent); err != nil {
 		return "", err
 	}
-	if err := d.env.FS.Rename(path.Join(d.root, name), path.Join(dir, name)); err != nil {
+	dir := path.Join(parent, name)
+	if err := d.env.FS.Rename(path.Join(d.root, name), dir); err != nil {
 		return "", err
 	}
-	return path.Join(dir, name), errors.Join(d.env.FS.SyncDir(dir), d.env.FS.SyncDir(d.root))
+	return dir, errors.Join(d.env.FS.SyncDir(parent), d.env.FS.SyncDir(d.root))
 }
 
 // finishRepair completes or rolls back a repair. If the original log has been set aside, the repaired log must be

@@ -36,7 +36,6 @@ type hole struct {
 
 func openSalvage(env *Env, dir string) (*salvage, error) {
 	l := &Log{env: env, fs: logFS{FS: env.FS}, dir: dir}
-	s := &salvage{log: l}
 	names, err := env.FS.List(dir)
 	if err != nil {
 		return nil, err
@@ -44,13 +43,7 @@ func openSalvage(env *Env, dir string) (*salvage, error) {
 	if names, err = l.finishSwaps(names); err != nil {
 		return nil, err
 	}
-	for _, name := range names {
-		if base, ok := parseSegmentName(name, logSuffix); ok {
-			s.bases = append(s.bases, base)
-		} else if at, ok := parseSegmentName(name, snapshotSuffix); ok {
-			s.snapshots = append(s.snapshots, at)
-		}
-	}
+	s := &salvage{log: l, bases: offsetsIn(names, logSuffix), snapshots: offsetsIn(names, snapshotSuffix)}
 	if len(s.bases) == 0 {
 		return nil, fmt.Errorf("storage: %s has no segments: restore it from a backup", dir)
 	}

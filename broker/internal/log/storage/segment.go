@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -81,6 +82,17 @@ func parseSegmentName(name, suffix string) (int64, bool) {
 	}
 	base, err := strconv.ParseInt(digits, 10, 64)
 	return base, err == nil && base >= 0
+}
+
+// offsetsIn returns the sorted offsets in those file names that have the given suffix.
+func offsetsIn(names []string, suffix string) (offsets []int64) {
+	for _, name := range names {
+		if offset, ok := parseSegmentName(name, suffix); ok {
+			offsets = append(offsets, offset)
+		}
+	}
+	slices.Sort(offsets)
+	return offsets
 }
 
 func (l *Log) newSegment(base int64) *segment {

@@ -35,16 +35,7 @@ func (d *Directory) SetAside(topic string, partition int32) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	disk := d.env.FS
-	if err := makeDir(disk, parent); err != nil {
-		return "", err
-	}
-	name := logDirName(topic, partition)
-	dir := path.Join(parent, name)
-	if err := disk.Rename(path.Join(d.root, name), dir); err != nil {
-		return "", err
-	}
-	return dir, errors.Join(disk.SyncDir(parent), disk.SyncDir(d.root))
+	return d.moveLog(logDirName(topic, partition), parent)
 }
 
 // unusedTruncatedDir returns a path below TruncatedName that is named after the time, and doesn't exist yet.
