@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -80,12 +79,7 @@ func (b *Broker) adminDropReporter() func(net.Addr) {
 
 // close gives open requests one second to finish.
 func (a *adminServer) close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	err := a.server.Shutdown(ctx)
-	if errors.Is(err, context.DeadlineExceeded) {
-		err = a.server.Close()
-	}
+	err := httpguard.Shutdown(a.server, time.Second)
 	<-a.done
 	return err
 }

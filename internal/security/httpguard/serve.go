@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // Serve runs a server until ctx ends, and then closes it and its connections. It returns nil unless the listener has failed.
@@ -14,6 +15,16 @@ func Serve(ctx context.Context, server *http.Server, l net.Listener) error {
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		return err
+	}
+	return nil
+}
+
+// Shutdown stops a server. Requests that are still open after the grace period fail.
+func Shutdown(server *http.Server, grace time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), grace)
+	defer cancel()
+	if server.Shutdown(ctx) != nil {
+		return server.Close()
 	}
 	return nil
 }

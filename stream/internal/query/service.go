@@ -226,11 +226,7 @@ func (q *Service) Partitions(sub int) int32 { return q.counts[sub] }
 func (q *Service) Close() {
 	close(q.closed)
 	q.feeds.close()
-	ctx, cancel := context.WithTimeout(context.Background(), stopQueries)
-	defer cancel()
-	if err := q.http.Shutdown(ctx); err != nil {
-		_ = q.http.Close() // open queries fail
-	}
+	_ = httpguard.Shutdown(&q.http, stopQueries) // open queries fail
 	q.served.Wait()
 	q.directory.close()
 	q.client.Close()

@@ -130,12 +130,7 @@ func listen[V any](o options, host source.Host, decode decoder[V]) (*server[V], 
 
 // close gives open requests a moment to send their responses.
 func (s *server[V]) close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	err := s.http.Shutdown(ctx)
-	if err != nil {
-		err = s.http.Close()
-	}
+	err := httpguard.Shutdown(s.http, 2*time.Second)
 	<-s.ended
 	s.forwarder.transport.CloseIdleConnections()
 	return err
