@@ -21,6 +21,22 @@ type Answer struct {
 
 func failure(err *kerr.Error) Answer { return Answer{Err: err, ProducerID: -1, Epoch: -1} }
 
+// refuse answers a request with an error.
+func refuse(answer func(Answer), err *kerr.Error) coordinator.Result {
+	return say(func(err *kerr.Error) { answer(failure(err)) }, err)
+}
+
+// answering returns a function that answers with t's producer ID and epoch, unless it gets an error.
+func (t *transaction) answering(answer func(Answer)) func(*kerr.Error) {
+	return func(err *kerr.Error) {
+		if err != nil {
+			answer(failure(err))
+			return
+		}
+		answer(Answer{ProducerID: t.producerID, Epoch: t.epoch})
+	}
+}
+
 // errNeedsID asks the [Service] to allocate a producer ID and retry the request.
 var errNeedsID = &kerr.Error{Message: "NEEDS_PRODUCER_ID", Code: -2, Description: "a producer id must be allocated first"}
 
@@ -28,33 +44,31 @@ var errNeedsID = &kerr.Error{Message: "NEEDS_PRODUCER_ID", Code: -2, Description
 // open transaction is aborted first, and the response is CONCURRENT_TRANSACTIONS until the abort completes. fresh is
 // an unused producer ID, or -1 if none has been allocated yet.
 func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
-	refuse := func(err *kerr.Error) coordinator.Result {
-		return say(func(err *kerr.Error) { answer(failure(err)) }, err)
-	}
 	timeout := time.Duration(r.TransactionTimeoutMillis) * time.Millisecond
 	if timeout <= 0 || timeout > s.cfg.MaxTimeout {
-		return refuse(kerr.InvalidTransactionTimeout)
+		return refuse(answer, kerr.InvalidTransactionTimeout)
 	}
 	t := s.ids[*r.TransactionalID]
 	switch {
 	case s.predatesRecovery(r.ProducerID):
-		return refuse(kerr.ProducerFenced)
+		return refuse(answer, kerr.ProducerFenced)
 	case t == nil && fresh < 0:
-		return refuse(errNeedsID)
+		return refuse(answer, errNeedsID)
 	case t == nil:
 		tombstones, ok := s.makeRoom(client, *r.TransactionalID)
 		if !ok {
-			return refuse(kerr.CoordinatorLoadInProgress) // a retriable error: there will be room once an open transaction ends
+			return refuse(answer, kerr.CoordinatorLoadInProgress) // a retriable error: there will be room once an open transaction ends
 		}
-		result := s.give(transaction{id: *r.TransactionalID, producerID: fresh, epoch: s.cfg.FirstEpoch, previousID: -1, nextID: -1, timeout: timeout,
-			state: Empty, started: -1, updated: now.UnixMilli(), client: client}, answer)
+		first := transaction{id: *r.TransactionalID, producerID: fresh, epoch: s.cfg.FirstEpoch, previousID: -1, nextID: -1, timeout: timeout,
+			state: Empty, started: -1, updated: now.UnixMilli(), client: client}
+		result := record(first, first.answering(answer))
 		result.Records = append(tombstones, result.Records...)
 		result.Several = true
 		return result
 	case r.ProducerID >= 0 && !t.belongsTo(r.ProducerID, r.ProducerEpoch):
-		return refuse(kerr.ProducerFenced)
+		return refuse(answer, kerr.ProducerFenced)
 	case t.state.preparing():
-		return refuse(kerr.ConcurrentTransactions)
+		return refuse(answer, kerr.ConcurrentTransactions)
 	case t.state == Ongoing:
 		outcome := keepsOwner
 		if r.ProducerID < 0 {
@@ -79,11 +93,11 @@ func (s *Shard) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client
 	case !t.nextEpochNeedsNewID() && !s.predatesRecovery(t.producerID):
 		next.raiseEpoch()
 	case fresh < 0:
-		return refuse(errNeedsID)
+		return refuse(answer, errNeedsID)
 	default:
 		next.replaceID(fresh)
 	}
-	return s.give(next, answer)
+	return record(next, next.answering(answer))
 }
 
 // belongsTo reports whether a producer owns the transactional id. Any other producer has been fenced, and must not abort
@@ -96,16 +110,6 @@ func (t *transaction) belongsTo(producerID int64, epoch int16) bool {
 // resumes reports whether a producer owns the transactional id, but has missed the last change of its epoch.
 func (t *transaction) resumes(producerID int64, epoch int16) bool {
 	return t.resumable && t.follows(producerID, epoch)
-}
-
-func (s *Shard) give(t transaction, answer func(Answer)) coordinator.Result {
-	return record(t, func(err *kerr.Error) {
-		if err != nil {
-			answer(failure(err))
-			return
-		}
-		answer(Answer{ProducerID: t.producerID, Epoch: t.epoch})
-	})
 }
 
 // owner returns a transactional ID's state, or an error unless the given producer ID and epoch currently own it.

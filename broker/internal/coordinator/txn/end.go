@@ -17,7 +17,7 @@ const endV2Since = 5
 // allocated yet.
 func (s *Shard) End(r *kmsg.EndTxnRequest, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
 	if s.predatesRecovery(r.ProducerID) {
-		return say(func(err *kerr.Error) { answer(failure(err)) }, kerr.ProducerFenced)
+		return refuse(answer, kerr.ProducerFenced)
 	}
 	t := s.ids[r.TransactionalID]
 	check := s.checkEndV1
@@ -31,13 +31,7 @@ func (s *Shard) End(r *kmsg.EndTxnRequest, fresh int64, now time.Time, answer fu
 	if err == nil && r.Version >= endV2Since && t.inFencingEpoch() {
 		return s.continueWithNewID(t, fresh, now, answer)
 	}
-	return say(func(err *kerr.Error) {
-		if err != nil {
-			answer(failure(err))
-			return
-		}
-		answer(Answer{ProducerID: t.producerID, Epoch: t.epoch})
-	}, err)
+	return say(t.answering(answer), err)
 }
 
 // continueWithNewID gives a new producer ID to a producer whose transaction the coordinator aborted in the last
@@ -45,11 +39,11 @@ func (s *Shard) End(r *kmsg.EndTxnRequest, fresh int64, now time.Time, answer fu
 // abort's epoch, which is reserved for markers (KAFKA-20090).
 func (s *Shard) continueWithNewID(t *transaction, fresh int64, now time.Time, answer func(Answer)) coordinator.Result {
 	if fresh < 0 {
-		return say(func(err *kerr.Error) { answer(failure(err)) }, errNeedsID)
+		return refuse(answer, errNeedsID)
 	}
 	next := t.with(t.state, now)
 	next.replaceID(fresh)
-	return s.give(next, answer)
+	return record(next, next.answering(answer))
 }
 
 // checkEndV1 reports whether a V1 EndTxn request should end the transaction now. If not, answer is the error to
@@ -135,7 +129,7 @@ func (s *Shard) decide(t *transaction, r *kmsg.EndTxnRequest, fresh int64, now t
 	a := Answer{ProducerID: t.producerID, Epoch: t.epoch}
 	if r.Version >= endV2Since {
 		if t.nextEpochNeedsNewID() && fresh < 0 {
-			return say(func(err *kerr.Error) { answer(failure(err)) }, errNeedsID)
+			return refuse(answer, errNeedsID)
 		}
 		next.version = V2
 		next.raiseEpoch() // the markers have this epoch, so the producer cannot append anything after them
