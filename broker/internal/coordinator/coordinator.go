@@ -39,8 +39,8 @@ type Result struct {
 	// runtime appends a no-op record (Shard.Nothing) before calling Done. Only the current coordinator can commit that
 	// record.
 	Certain bool
-	// Transaction is the transaction that the records belong to, or nil. It requires a TransactionalShard and a
-	// TransactionalLog, and can't be combined with Several.
+	// Transaction is the transaction that the records belong to, or nil. It requires a TransactionalShard, and can't be
+	// combined with Several.
 	Transaction *Transaction
 	// Done, if set, is called exactly once with the shard's lock held. err is nil if these records and all earlier
 	// records are committed. now is the time of the call, which may be long after the event. Done may return a follow-up
@@ -87,19 +87,6 @@ type TransactionalShard interface {
 	ReplayMarker(producerID int64, epoch int16, commit bool)
 }
 
-// TransactionalLog is a [Log] that accepts batches in transactions.
-type TransactionalLog interface {
-	Log
-	// AppendInTransaction appends a transactional batch, and calls done once the batch is committed or has failed.
-	//
-	// It returns an error if the producer is fenced. It returns ErrTransactionEnded if the producer has ended a
-	// transaction since verification and has none open. In both cases nothing is appended and done is not called.
-	AppendInTransaction(batch []byte, ended uint32, done func(err error)) error
-	// TransactionState reports whether the producer has an open transaction here in the given
-	// epoch, and how many of its transactions have ended here.
-	TransactionState(producerID int64, epoch int16) (open bool, ended uint32)
-}
-
 // Log is the partition that stores a shard's records.
 type Log interface {
 	// Append appends a record batch, and does not keep the slice. It calls done once when the batch
@@ -119,4 +106,12 @@ type Log interface {
 	Offsets() (start, end int64)
 	// Current reports whether this node can safely assume that it still leads the partition.
 	Current() bool
+	// AppendInTransaction appends a transactional batch, and calls done once the batch is committed or has failed.
+	//
+	// It returns an error if the producer is fenced. It returns ErrTransactionEnded if the producer has ended a
+	// transaction since verification and has none open. In both cases nothing is appended and done is not called.
+	AppendInTransaction(batch []byte, ended uint32, done func(err error)) error
+	// TransactionState reports whether the producer has an open transaction here in the given
+	// epoch, and how many of its transactions have ended here.
+	TransactionState(producerID int64, epoch int16) (open bool, ended uint32)
 }

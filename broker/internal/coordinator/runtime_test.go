@@ -32,6 +32,11 @@ func (l *memoryLog) Current() bool { return !l.doubtful }
 func (l *memoryLog) AppendLazily(batch []byte, done func(error)) { l.Append(batch, done) }
 func (l *memoryLog) Hurry()                                      {}
 
+func (l *memoryLog) AppendInTransaction([]byte, uint32, func(error)) error {
+	return errors.ErrUnsupported
+}
+func (l *memoryLog) TransactionState(int64, int16) (bool, uint32) { return false, 0 }
+
 func (l *memoryLog) Append(batch []byte, done func(error)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

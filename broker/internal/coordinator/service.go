@@ -3,6 +3,7 @@ package coordinator
 import (
 	"errors"
 	"time"
+	"unicode/utf16"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 )
@@ -62,13 +63,8 @@ func (r Router[S]) Each(event func(partition int32, shard S, now time.Time) Resu
 // code of the ID modulo the partition count.
 func PartitionFor(id string, partitions int32) int32 {
 	var hash int32
-	for _, r := range id {
-		if r >= 0x10000 { // Java hashes UTF-16 units
-			r -= 0x10000
-			hash = 31*hash + 0xd800 + r>>10
-			r = 0xdc00 + r&0x3ff
-		}
-		hash = 31*hash + r
+	for _, unit := range utf16.Encode([]rune(id)) {
+		hash = 31*hash + int32(unit)
 	}
 	if hash == -1<<31 {
 		return 0

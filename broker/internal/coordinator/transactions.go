@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// errNotTransactional means that a shard or log does not support transactions.
+// errNotTransactional means that a shard does not support transactions.
 var errNotTransactional = errors.New("coordinator: this partition does not support transactions")
 
 type marker struct {
@@ -25,11 +25,7 @@ func (r *Runtime) TransactionState(partition int32, producerID int64, epoch int1
 	if h == nil {
 		return false, 0, fmt.Errorf("%w: partition %d", ErrNotCoordinator, partition)
 	}
-	log, ok := h.log.(TransactionalLog)
-	if !ok {
-		return false, 0, fmt.Errorf("%w: partition %d", errNotTransactional, partition)
-	}
-	open, ended = log.TransactionState(producerID, epoch)
+	open, ended = h.log.TransactionState(producerID, epoch)
 	return open, ended, nil
 }
 
@@ -101,16 +97,15 @@ func (h *host) replayTransactional(batch record.Batch) error {
 // appendInTransaction appends a transactional batch and then replays its records. Appending first means that the
 // shard's state is untouched if the log rejects a fenced producer.
 func (h *host) appendInTransaction(batch []byte, records []Record, transaction *Transaction, o *outcome) error {
-	shard, isShard := h.shard.(TransactionalShard)
-	log, isLog := h.log.(TransactionalLog)
-	if !isShard || !isLog {
+	shard, ok := h.shard.(TransactionalShard)
+	if !ok {
 		return fmt.Errorf("%w: partition %d", errNotTransactional, h.partition)
 	}
 	if err := h.refusal(); err != nil {
 		return err
 	}
 	h.expect(o)
-	if err := log.AppendInTransaction(batch, transaction.Ended, func(err error) { h.settle(o, err) }); err != nil {
+	if err := h.log.AppendInTransaction(batch, transaction.Ended, func(err error) { h.settle(o, err) }); err != nil {
 		h.unexpect(o)
 		return err
 	}

@@ -146,12 +146,9 @@ func TestRefusedTransactionChangesNothing(t *testing.T) {
 func TestTransactionsNeedWhoKnowsThem(t *testing.T) {
 	b := newBench(t)
 	b.lead(1)
-	b.expect("a plain log", b.do(func(*register) Result {
+	b.expect("a plain shard", b.do(func(*register) Result {
 		return Result{Records: []Record{set("a", 1)}, Transaction: &Transaction{ProducerID: 7}}
 	}), "does not support transactions")
-	if _, _, err := b.runtime.TransactionState(3, 7, 0); !errors.Is(err, errNotTransactional) {
-		t.Errorf("state of a plain log: %v", err)
-	}
 	if _, _, err := b.runtime.TransactionState(9, 7, 0); !errors.Is(err, ErrNotCoordinator) {
 		t.Errorf("state of a partition led elsewhere: %v", err)
 	}

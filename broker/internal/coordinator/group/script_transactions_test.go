@@ -19,7 +19,7 @@ type logProducer struct {
 	ended uint32
 }
 
-var _ coordinator.TransactionalLog = (*memoryLog)(nil)
+var _ coordinator.Log = (*memoryLog)(nil)
 
 func (l *memoryLog) TransactionState(producerID int64, epoch int16) (open bool, ended uint32) {
 	p := l.producers[producerID]

@@ -15,7 +15,7 @@ import (
 // partitionLog adapts a partition of an internal topic to the coordinator.Log interface.
 type partitionLog struct{ replica *replica.Replica }
 
-var _ coordinator.TransactionalLog = partitionLog{}
+var _ coordinator.Log = partitionLog{}
 
 func (l partitionLog) Append(batch []byte, done func(error)) {
 	l.replica.Append(batch, -1, time.Time{}, 0, sink(done))

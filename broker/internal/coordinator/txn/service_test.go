@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -20,6 +21,9 @@ func (emptyLog) Hurry()                                  {}
 func (emptyLog) Read([]byte, int64, int) ([]byte, error) { return nil, nil }
 func (emptyLog) Current() bool                           { return true }
 func (emptyLog) Offsets() (start, end int64)             { return 0, 0 }
+
+func (emptyLog) AppendInTransaction([]byte, uint32, func(error)) error { return errors.ErrUnsupported }
+func (emptyLog) TransactionState(int64, int16) (bool, uint32)          { return false, 0 }
 
 // A producer abandons an InitProducerID request and retries. Both requests wait for the previous transaction to end.
 // If the abandoned request runs last, it must not fence the producer.
