@@ -21,9 +21,7 @@ func (b Batch) Recompress(dst []byte, codec Codec, limit int, scratch *[]byte) (
 	opened := Batch(plain)
 	opened.setCodec(CodecNone)
 	it := NewIterator(opened, limit)
-	for it.Next() {
-	}
-	err = it.Err()
+	err = it.Check()
 	it.Close()
 	if err != nil {
 		return dst, fmt.Errorf("record: recompress: %w", err)

@@ -75,7 +75,7 @@ func (it *Iterator) Split(b Batch, from int64, size, keep int) (pieces []Batch, 
 // newPiece builds a batch from compressed records and another batch's header.
 func newPiece(of Batch, codec Codec, count uint32, compressed []byte) Batch {
 	b := slices.Concat(of[:HeaderSize], compressed)
-	b[attributesAt+1] = b[attributesAt+1]&^codecMask | byte(codec)
+	b.setCodec(codec)
 	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-LengthPrefix))
 	binary.BigEndian.PutUint32(b[countAt:], count)
 	b.SetCRC()
