@@ -16,7 +16,8 @@ type ProducerConfig struct {
 	// Codec compresses the batches. The default is no compression.
 	Codec record.Codec
 	// BatchBytes is the uncompressed size at which a batch is sent. It must be smaller than the topics'
-	// max.message.bytes. The default is 512 KiB.
+	// max.message.bytes. The default is 448 KiB, so that a batch still fits into a buffer of 512 KiB with the record that
+	// completes it.
 	BatchBytes int
 	// BufferBytes limits the total size of unacknowledged batches. Append blocks at the limit. Open batches are sent once
 	// they add up to half of it. Including requests and open batches, a producer uses up to three times BufferBytes,
@@ -128,7 +129,7 @@ type producerBatch struct {
 // NewProducer returns a new producer. It waits until the cluster has assigned a producer ID.
 func (c *Client) NewProducer(ctx context.Context, cfg ProducerConfig) (*Producer, error) {
 	if cfg.BatchBytes <= 0 {
-		cfg.BatchBytes = 512 << 10
+		cfg.BatchBytes = 448 << 10
 	}
 	if cfg.BufferBytes <= 0 {
 		cfg.BufferBytes = 32 << 20

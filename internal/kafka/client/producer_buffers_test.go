@@ -6,11 +6,11 @@ import (
 )
 
 func TestBufferFitsItsSize(t *testing.T) {
-	recycleBuffer(make([]byte, smallestBuffer+1)) // too small for its class, so it must not come back
-	for _, size := range []int{1, smallestBuffer, 2 * smallestBuffer, 2*smallestBuffer + 1, 512<<10 + 1} {
+	recycleBuffer(make([]byte, 129)) // too small for its class, so it must not come back
+	for _, size := range []int{1, 128, 256, 257, 512<<10 + 1} {
 		for range 2 { // the second buffer is usually the recycled one
 			b := takeBuffer(size)
-			if len(b) > 0 || cap(b) < size || cap(b) > max(2*size, smallestBuffer) {
+			if len(b) > 0 || cap(b) < size || cap(b) > 2*size {
 				t.Fatalf("the buffer for %d bytes has length %d and capacity %d", size, len(b), cap(b))
 			}
 			recycleBuffer(append(b, 1))

@@ -1,16 +1,12 @@
 package server
 
-import (
-	"math/bits"
-	"sync"
-)
+import "github.com/leatlog/leat/internal/sizeclass"
 
 const (
 	// firstFrameBytes is the most that is allocated for a request up front. The frame grows as more data arrives.
 	firstFrameBytes = 64 << 10
-	// Buffers from 2^minPooledBits to 2^maxPooledBits bytes are kept for reuse.
-	minPooledBits = 10
-	maxPooledBits = 22
+	// Buffers from smallestPooled to largestPooled bytes are kept for reuse.
+	smallestPooled, largestPooled = 1 << 10, 4 << 20
 )
 
 // frame holds the bytes of one request.
@@ -21,21 +17,21 @@ type frame struct {
 
 // framePool keeps buffers whose sizes are powers of two.
 type framePool struct {
-	pools [maxPooledBits + 1]sync.Pool
+	spare sizeclass.Pool[frame]
 	// poison overwrites returned buffers, so that a test finds code that still uses them.
 	poison bool
 }
 
 // get returns an empty frame with room for size bytes.
 func (p *framePool) get(size int, pooled bool) *frame {
-	class := bits.Len(uint(max(size, 1<<minPooledBits) - 1))
-	if !pooled || class > maxPooledBits {
+	if !pooled || size > largestPooled {
 		return &frame{bytes: make([]byte, 0, size)}
 	}
-	if f, ok := p.pools[class].Get().(*frame); ok {
+	size = max(size, smallestPooled)
+	if f, found := p.spare.Get(size); found {
 		return f
 	}
-	return &frame{bytes: make([]byte, 0, 1<<class), pooled: true}
+	return &frame{bytes: make([]byte, 0, sizeclass.Capacity(size)), pooled: true}
 }
 
 // put returns a frame to the pool. The caller must not use its bytes any more.
@@ -50,7 +46,7 @@ func (p *framePool) put(f *frame) {
 		}
 	}
 	f.bytes = f.bytes[:0]
-	p.pools[bits.Len(uint(cap(f.bytes)-1))].Put(f)
+	p.spare.Put(f, cap(f.bytes))
 }
 
 // grow copies f into a larger frame, with room for up to size bytes. It grows by at most a factor of 16. That forces

@@ -2,10 +2,9 @@ package task
 
 import (
 	"encoding/binary"
-	"math/bits"
-	"sync"
 
 	"github.com/leatlog/leat/internal/plan/varint"
+	"github.com/leatlog/leat/internal/sizeclass"
 )
 
 // chain is a buffer of packed entries, each after its length. Their keys ascend, and their oldest offsets never descend.
@@ -28,19 +27,16 @@ type chain struct {
 const chainOverhead = 352
 
 // spareChains pools the chains that have been processed, so that a busy sorter makes no garbage and an idle one holds
-// no memory. The buffers at index i have a capacity of 1<<i.
-var spareChains [bits.UintSize]sync.Pool
+// no memory.
+var spareChains sizeclass.Pool[chain]
 
 // newChain returns an empty chain with room for at least this many bytes, and less than twice as many.
 func newChain(room int) *chain {
-	class := sizeClass(room)
-	if c, ok := spareChains[class].Get().(*chain); ok {
+	if c, found := spareChains.Get(room); found {
 		return c
 	}
-	return &chain{packed: make([]byte, 0, 1<<class)}
+	return &chain{packed: make([]byte, 0, sizeclass.Capacity(room))}
 }
-
-func sizeClass(bytes int) int { return bits.Len(uint(bytes - 1)) }
 
 // release lets any sorter reuse the chain.
 func (c *chain) release() {
@@ -48,7 +44,7 @@ func (c *chain) release() {
 	c.next = 0
 	c.announced = 0
 	c.oldestInSubtree = nil
-	spareChains[sizeClass(cap(c.packed))].Put(c)
+	spareChains.Put(c, cap(c.packed))
 }
 
 // size returns the chain's memory in bytes.
