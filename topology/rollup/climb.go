@@ -1,6 +1,10 @@
 package rollup
 
-import "github.com/leatlog/leat/internal/plan/metric"
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan/metric"
+)
 
 // This file keeps the commonest kind of doubt small.
 //
@@ -8,12 +12,12 @@ import "github.com/leatlog/leat/internal/plan/metric"
 // doubt lasts until it times out, and lists the growth of every sample. After a mass restart, that happens to all series at
 // once, and a doubt takes up to eight times as much memory as its series.
 //
-// So between samples, such a doubt is packed into about ten bytes, plus three or four for each further sample. Nothing is
+// So between samples, such a doubt is packed into about ten bytes, plus two or three for each further sample. Nothing is
 // lost: counter.go and the snapshots see only unpacked doubts.
 
-// climb is the packed doubt of a float counter that has only risen since a jump, or "" if there is none. It is relative to
-// the series' last sample, so it must be unpacked before the series changes.
-type climb string
+// climb is the packed doubt of a float counter that has only risen since a jump, or empty if there is none. It is relative
+// to the series' last sample, so it must be unpacked before the series changes.
+type climb []byte
 
 // hasOnlyClimb reports whether s.more holds nothing but a doubt that a [climb] can express.
 func (s *series) hasOnlyClimb() bool {
@@ -31,55 +35,118 @@ func (s *series) hasOnlyClimb() bool {
 	return beginsWithJump && d.samples == int64(len(d.counted)) && (d.holdUntil == 0 || d.holdUntil == d.since)
 }
 
-// packClimb packs the doubt of a series for which [series.hasOnlyClimb] is true. Each growth is stored as its difference
-// from a repetition of the previous one.
-func packClimb(s *series) climb {
+// appendClimb packs the doubt of a series for which [series.hasOnlyClimb] is true. Each growth is stored as its difference
+// from a repetition of the previous one. The times are left out for as long as the samples follow the jump exactly one step apart.
+func appendClimb(packed climb, s *series) climb {
 	d := s.more.doubt
-	packed := metric.AppendInts(make([]byte, 0, 256), s.time-d.since, d.interval, flag(d.holdUntil != 0), flag(d.uneven))
-	packed = metric.AppendFloat(packed, d.base, s.value)
-	expected := growth{time: d.since}
-	for _, g := range d.counted {
-		packed = metric.AppendFloat(metric.AppendInts(packed, g.time-expected.time), g.value, expected.value)
-		expected = growth{time: g.time + int64(s.step), value: g.value}
+	step := int64(s.step)
+	punctual := 0
+	for punctual+1 < len(d.counted) && d.counted[punctual+1].time == d.counted[punctual].time+step {
+		punctual++
 	}
-	return climb(packed)
+	packed = metric.AppendInts(packed, int64(punctual), s.time-d.counted[punctual].time)
+	packed = metric.AppendInts(packed, d.interval-longestRound, flag(d.holdUntil != 0), flag(d.uneven))
+	packed = metric.AppendFloat(packed, d.base, s.value)
+	var previous growth
+	for i, g := range d.counted {
+		if i > punctual {
+			packed = metric.AppendInts(packed, g.time-previous.time-step)
+		}
+		packed = metric.AppendFloat(packed, g.value, previous.value)
+		previous = g
+	}
+	return packed
 }
 
-// unpack is the inverse of [packClimb]. It appends the doubt's growth to counted.
+// unpack is the inverse of [appendClimb]. It appends the doubt's growth to counted, which must be empty.
 func (packed climb) unpack(s *series, counted []growth) doubt {
-	from := metric.NewDecoder([]byte(packed))
-	d := doubt{peak: s.last(), since: s.time - from.Int(), interval: from.Int(), counted: counted}
+	from := metric.NewDecoder(packed)
+	step := int64(s.step)
+	punctual := from.Int()
+	lastPunctual := s.time - from.Int()
+	d := doubt{peak: s.last(), since: lastPunctual - punctual*step, counted: counted}
+	d.interval = longestRound + from.Int()
 	d.holdUntil = from.Int() * d.since
 	d.uneven = from.Int() != 0
 	d.base = from.Float(s.value)
-	expected := growth{time: d.since}
-	for from.More() {
-		g := growth{time: expected.time + from.Int(), value: from.Float(expected.value)}
+	for g := (growth{time: d.since - step}); from.More(); d.samples++ {
+		g.time += step
+		if d.samples > punctual {
+			g.time += from.Int()
+		}
+		g.value = from.Float(g.value)
 		d.counted = append(d.counted, g)
-		expected = growth{time: g.time + int64(s.step), value: g.value}
 	}
 	d.jump = d.counted[0].value
-	d.samples = int64(len(d.counted))
 	return d
 }
 
 // isFresh reports whether the jump is the series' last sample. Only then can a climb hold a window open.
-func (packed climb) isFresh() bool { return packed != "" && packed[0] == 0 }
+func (packed climb) isFresh() bool { return len(packed) > 0 && packed[0] == 0 && packed[1] == 0 }
 
-// restore gives a series its doubt back, if it has a packed one.
-func (packed climb) restore(s *series) {
-	if packed != "" {
-		const usualSamples = 12 // a doubt's samples at an interval of 15 seconds
-		s.more = &seriesMore{doubt: new(packed.unpack(s, make([]growth, 0, usualSamples)))}
+// climbList holds the climbs of a page's series in one buffer. A string for each would add half as much memory again, and
+// the garbage collector would have to mark a million more objects.
+type climbList struct {
+	packed []byte
+	// The climb of the page's series i is packed[starts[i]:starts[i+1]]. A climb has at most maxCounted samples, each of which
+	// takes less than 16 bytes, so the positions fit.
+	starts [pageSize + 1]uint16
+}
+
+// at returns a climb, which is valid until the list changes. A nil list has only empty climbs.
+func (l *climbList) at(i int32) climb {
+	if l == nil {
+		return nil
 	}
+	return l.packed[l.starts[i]:l.starts[i+1]]
+}
+
+// with returns the list with one climb replaced, or nil if all climbs are empty then.
+func (l *climbList) with(i int32, packed climb) *climbList {
+	change := len(packed) - len(l.at(i))
+	if l == nil {
+		l = &climbList{}
+	}
+	from, to := int(l.starts[i]), int(l.starts[i+1])
+	switch size := len(l.packed) + change; {
+	case size == 0:
+		return nil
+	case size > cap(l.packed) || size < cap(l.packed)/2: // append would leave much more room unused
+		l.packed = slices.Concat(l.packed[:from], packed, l.packed[to:])
+	default:
+		l.packed = slices.Replace(l.packed, from, to, packed...)
+	}
+	for later := i + 1; later <= pageSize; later++ {
+		l.starts[later] += uint16(change)
+	}
+	return l
 }
 
 // climbAt returns the climb of the series in a slot.
 func (c *collector) climbAt(slot int32) climb {
-	if p := c.pages[slot/pageSize]; p.climbs != nil {
-		return p.climbs[slot%pageSize]
+	return c.pages[slot/pageSize].climbs.at(slot % pageSize)
+}
+
+// unpackedClimb is the memory for the doubt that a collector is working on. All series share it in turn, so that a climb makes
+// no garbage with each sample.
+type unpackedClimb struct {
+	more  seriesMore
+	doubt doubt
+}
+
+// unpackDoubt gives the series in a slot its doubt back, if it has a packed one. Call [collector.packDoubt] afterwards.
+func (c *collector) unpackDoubt(slot int32) {
+	packed := c.climbAt(slot)
+	if len(packed) == 0 {
+		return
 	}
-	return ""
+	if c.unpacked == nil {
+		c.unpacked = &unpackedClimb{}
+	}
+	s, u := c.at(slot), c.unpacked
+	u.doubt = packed.unpack(s, u.doubt.counted[:0])
+	u.more = seriesMore{doubt: &u.doubt}
+	s.more = &u.more
 }
 
 // packDoubt replaces a slot's climb. If the series' doubt can be packed, it becomes the new climb. Otherwise there is none.
@@ -88,15 +155,12 @@ func (c *collector) packDoubt(slot int32) {
 	s := c.at(slot)
 	switch {
 	case s.hasOnlyClimb():
-		if p.climbs == nil {
-			p.climbs = new([pageSize]climb)
-		}
-		p.climbs[slot%pageSize] = packClimb(s)
+		p.climbs = p.climbs.with(slot%pageSize, appendClimb(make(climb, 0, 128), s))
 		s.more = nil
-	case c.climbAt(slot) != "":
-		p.climbs[slot%pageSize] = ""
-		if *p.climbs == [pageSize]climb{} {
-			p.climbs = nil
+	case len(c.climbAt(slot)) > 0:
+		p.climbs = p.climbs.with(slot%pageSize, nil)
+		if s.more != nil { // the series keeps the shared memory
+			c.unpacked = nil
 		}
 	}
 }

@@ -49,6 +49,9 @@ type collector struct {
 	// gap after a restore.
 	hasRequests bool
 
+	// unpacked is nil until it is needed. See climb.go.
+	unpacked *unpackedClimb
+
 	groupKey []byte
 	census   census
 }
@@ -314,7 +317,7 @@ func (c *collector) missUntil(time int64) {
 // apply adds a sample to its series' windows. It returns the reason if the sample was dropped, and "" otherwise.
 func (c *collector) apply(slot int32, r *metric.Reading) (reason plan.DropReason) {
 	s := c.at(slot)
-	c.climbAt(slot).restore(s)
+	c.unpackDoubt(slot)
 	defer c.packDoubt(slot)
 	p := &c.head.eventTime
 	s.hear(r, &p.moment, c.head.Limits)

@@ -23,7 +23,7 @@ const pageSize = 56
 type page struct {
 	series [pageSize]series
 	// climbs holds the series' packed doubts. It is nil if there are none.
-	climbs *[pageSize]climb
+	climbs *climbList
 }
 
 // relabel sets the labels of a slot.
@@ -159,9 +159,9 @@ func (c *collector) appendSnapshot(dst []byte, drain drain) []byte {
 	dst = metric.AppendInts(c.head.moment.append(dst), int64(c.slots.Len()))
 	last := int32(0)
 	for slot, s := range c.all() {
-		unpacked := *s
-		c.climbAt(slot).restore(&unpacked)
-		dst = drain(unpacked.append(metric.AppendInts(dst, int64(slot-last)), &c.head.moment))
+		c.unpackDoubt(slot)
+		dst = drain(s.append(metric.AppendInts(dst, int64(slot-last)), &c.head.moment))
+		c.packDoubt(slot)
 		last = slot
 	}
 	for _, r := range c.rules {
