@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/klauspost/compress/snappy"
+	"github.com/klauspost/compress/s2"
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -43,7 +43,7 @@ func compressedV1(samples []outgoing) []byte {
 	e := encoders.Get().(*encoder)
 	defer encoders.Put(e)
 	e.plain = appendV1(e.plain[:0], samples)
-	e.compressed = snappy.Encode(e.compressed[:cap(e.compressed)], e.plain)
+	e.compressed = s2.EncodeSnappy(e.compressed[:cap(e.compressed)], e.plain) // package snappy would use a slower level
 	return slices.Clone(e.compressed)
 }
 

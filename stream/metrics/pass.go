@@ -111,21 +111,28 @@ func (r *Receiver) writePassing(ctx context.Context, q *request) error {
 		slices.SortStableFunc(q.passing, func(a, b metric.Point) int { return cmp.Compare(spanOf(&a), spanOf(&b)) })
 	}
 	var records []*topology.Record[string, rollup.Batch]
+	q.sortedPassing = slices.Grow(q.sortedPassing[:0], len(q.passing))
+	buffer := q.sortedPassing[:len(q.passing)]
 	for rest := q.passing; len(rest) > 0; {
 		n := 1
 		for n < len(rest) && spanOf(&rest[n]) == spanOf(&rest[0]) {
 			n++
 		}
-		records = append(records, r.packPassing(q, rest[:n])...)
+		records = append(records, r.packPassing(q, rest[:n], buffer[:n])...)
 		rest = rest[n:]
+		buffer = buffer[n:]
 	}
 	return r.config.Pass.Writer.WriteRecords(ctx, records...)
 }
 
 // packPassing packs pass-through samples into records, timestamped with the newest sample's time. A given series
-// always uses the same record key.
-func (r *Receiver) packPassing(q *request, passing []metric.Point) []*topology.Record[string, rollup.Batch] {
-	var byKey [passKeys][]metric.Point
+// always uses the same record key. The records keep their samples in buffer, which must be as long as passing.
+func (r *Receiver) packPassing(q *request, passing, buffer []metric.Point) []*topology.Record[string, rollup.Batch] {
+	counts := make([]int, passKeys)
+	for i := range passing {
+		counts[passing[i].Series%passKeys]++
+	}
+	byKey := carve(buffer, counts)
 	newest := int64(0)
 	for _, p := range passing {
 		newest = max(newest, p.Time)
@@ -133,9 +140,6 @@ func (r *Receiver) packPassing(q *request, passing []metric.Point) []*topology.R
 			p.Labels = p.Labels.With(r.config.ReplicaLabel, replica)
 		}
 		part := &byKey[p.Series%passKeys]
-		if *part == nil {
-			*part = make([]metric.Point, 0, len(passing)/passKeys*5/4)
-		}
 		// Forward doesn't use these fields, and zeros encode more compactly.
 		p.Series = 0
 		p.Start = 0

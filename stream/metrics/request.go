@@ -36,8 +36,8 @@ type request struct {
 	current point
 	invalid error
 	points  []point
-	// sorted holds the points grouped by partition.
-	sorted []metric.Point
+	// sorted holds the points grouped by partition, and sortedPassing the pass-through points grouped by record key.
+	sorted, sortedPassing []metric.Point
 	// passing holds the pass-through points. replicas maps replica hashes back to label values, so that the replica label
 	// can be restored on those points.
 	passing  []metric.Point
@@ -123,7 +123,8 @@ var requests = sync.Pool{New: func() any { return new(request) }}
 func (r *Receiver) newRequest() *request {
 	q := requests.Get().(*request)
 	*q = request{config: &r.config, series: &r.series, now: r.now(), room: expansion * r.config.MaxRequestBytes,
-		points: q.points[:0], sorted: q.sorted[:0], passing: q.passing[:0], labels: q.labels[:0], plain: q.plain[:0]}
+		points: q.points[:0], sorted: q.sorted[:0], passing: q.passing[:0], sortedPassing: q.sortedPassing[:0],
+		labels: q.labels[:0], plain: q.plain[:0]}
 	q.work = q.room
 	q.latest = q.now.Add(maxAhead).UnixMilli()
 	return q
@@ -131,7 +132,7 @@ func (r *Receiver) newRequest() *request {
 
 // release returns q to the pool, unless its buffers have grown unusually large.
 func (q *request) release() {
-	if cap(q.plain)+cap(q.labels)+(cap(q.points)+cap(q.sorted)+cap(q.passing))*int(unsafe.Sizeof(q.current)) < 16<<20 {
+	if cap(q.plain)+cap(q.labels)+(cap(q.points)+cap(q.sorted)+cap(q.passing)+cap(q.sortedPassing))*int(unsafe.Sizeof(q.current)) < 16<<20 {
 		requests.Put(q)
 	}
 }
@@ -305,21 +306,27 @@ func (q *request) count() {
 func (q *request) split(partitions int) [][]metric.Point {
 	partitionOf := func(i int) int { return metric.PartitionOf(q.points[i].Series, partitions) }
 	counts := make([]int, partitions)
-	parts := make([][]metric.Point, partitions)
 	for i := range q.points {
 		counts[partitionOf(i)]++
 	}
 	q.sorted = slices.Grow(q.sorted[:0], len(q.points))
-	start := 0
-	for partition, count := range counts {
-		parts[partition] = q.sorted[start:start]
-		start += count
-	}
+	parts := carve(q.sorted, counts)
 	for i := range q.points {
 		part := &parts[partitionOf(i)]
 		if !q.points[i].isLeftOut {
 			*part = append(*part, q.points[i].Point)
 		}
+	}
+	return parts
+}
+
+// carve divides a buffer's capacity into empty slices, with room for the given numbers of points.
+func carve(buffer []metric.Point, counts []int) [][]metric.Point {
+	parts := make([][]metric.Point, len(counts))
+	start := 0
+	for i, count := range counts {
+		parts[i] = buffer[start : start : start+count]
+		start += count
 	}
 	return parts
 }
