@@ -166,10 +166,6 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 		App: a.cfg.AppID, Monitor: a.monitor, Follower: a.follower, Now: a.cfg.tuning().Now, Codec: a.cfg.codec(),
 		ReplicationFactor: a.cfg.ReplicationFactor, AcceptLostRecords: a.cfg.AcceptLostRecords, OnlyDrains: a.cfg.Drain,
 	}
-	p.budget = budget.Budget(a.cfg.MemoryBytes)
-	if a.cfg.TuneGC && a.follower == nil { // a rebuild borrows its app's budget
-		p.atEnd(p.budget.Enforce(a.monitor.Log, a.cfg.StateDir == "" && a.cfg.Stores == nil))
-	}
 	connection := a.cfg.client()
 	connection.Continuity = &client.Continuity{Group: a.cfg.AppID, Broken: a.clusterWentBack, Restored: a.clusterWasRestored}
 	p.Client, err = client.New(connection)
@@ -211,7 +207,11 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 	if err := rescue.CheckReader(ctx, a.rescueProgram(p.Client)); err != nil {
 		return err
 	}
-	p.budget = p.budget.ToDivide(a.plan, p.Topics.Layout().Tasks)
+	whole := budget.Budget(a.cfg.MemoryBytes)
+	p.budget = whole.ToDivide(a.plan, p.Topics.Layout().Tasks)
+	if a.cfg.TuneGC && a.follower == nil { // a rebuild borrows its app's budget
+		p.atEnd(whole.Enforce(p.budget, a.monitor.Log, a.cfg.StateDir == "" && a.cfg.Stores == nil))
+	}
 	if err := a.openBackends(p); err != nil {
 		return err
 	}
@@ -353,7 +353,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 
 	committed.AwaitTopics = true
 	committed.Moved = m.Lost
-	committed.TotalBytes = p.budget.Fetch()
+	committed.TotalBytes = budget.Budget(cfg.MemoryBytes).Fetch() // see Budget.ToDivide
 	fetcher := p.Client.NewFetcher(committed)
 	p.atEnd(fetcher.Close)
 	m.Seen = fetcher.Seen

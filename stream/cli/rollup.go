@@ -13,19 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/terminal"
-	"github.com/leatlog/leat/stream/internal/process/budget"
 	"github.com/leatlog/leat/stream/internal/rollup/rules"
 )
-
-// rollupGarbage returns how much garbage `leat rollup` allows, if that is more than a quarter of its live heap. Most of the
-// heap consists of long-lived series, and Go's default would double their memory to save a few percent of CPU time. But a
-// sample that passes through leaves several times as much garbage as one that is only aggregated.
-func rollupGarbage(file *rules.File) int64 {
-	if file.Passes() {
-		return 96 << 20
-	}
-	return 0
-}
 
 func rollupCommand() *cobra.Command {
 	return &cobra.Command{
@@ -76,7 +65,6 @@ to reload the file.
 			ctx, release := terminal.UntilStopped(cmd.Context())
 			defer release()
 			if !check {
-				budget.FixGarbage(rollupGarbage(file))
 				err = p.Run(ctx)
 			} else if err = p.CheckArgs(); err == nil {
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has no mistakes\n", args[0])

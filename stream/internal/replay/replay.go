@@ -121,7 +121,7 @@ func Run(ctx context.Context, cfg Config) (_ *Report, err error) {
 		report: &Report{app: cfg.App, times: cfg.Range, diff: cfg.Diff}, logged: time.Now(),
 	}
 	if cfg.TuneGC {
-		defer r.budget.Enforce(cfg.Log, false)()
+		defer r.budget.Enforce(r.budget, cfg.Log, false)()
 	}
 	entities, outputs := r.chooseEntities()
 	if err := r.graph.keep(outputs); err != nil {

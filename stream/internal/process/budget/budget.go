@@ -40,6 +40,8 @@ const smallestForRollups, perRollupStore = 48 << 20, 4 << 20
 //
 // A rollup keeps its series in memory of its own, and reads its stores only when it starts. Larger shares wouldn't make it
 // faster. They would only fill up with old snapshots of the series, and with their copies on the way to the changelog.
+// The exception is [Budget.Fetch], which should be called on the whole budget. That buffer fills only during a backlog, and if
+// it is smaller than a few batches, they have to be recompressed in pieces.
 func (b Budget) ToDivide(p *plan.Physical, tasks []plan.TaskID) Budget {
 	var stores, ofRollups int
 	for _, id := range tasks {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+	"time"
 
 	"github.com/rs/zerolog"
 
@@ -63,8 +64,8 @@ func TestCollectorFollowsTheBudgets(t *testing.T) {
 	}
 	limit := func() int64 { return debug.SetMemoryLimit(-1) }
 	log := make(lines, 1)
-	stop := Budget(64<<20).Enforce(zerolog.New(log), false)
-	stopOther := Budget(32<<20).Enforce(zerolog.Nop(), false)
+	stop := Budget(64<<20).Enforce(64<<20, zerolog.New(log), false)
+	stopOther := Budget(32<<20).Enforce(32<<20, zerolog.Nop(), false)
 	if limit() != 96<<20 {
 		t.Errorf("two apps have a limit of %d MiB", limit()>>20)
 	}
@@ -104,7 +105,7 @@ func TestCollectorSetsOnlyTheDefaultPercent(t *testing.T) {
 	runtime.GC()
 	for before, want := range map[int]int{defaultPercent: lowestPercent, 200: 200, -1: -1} {
 		debug.SetGCPercent(before)
-		stop := Budget(1<<30).Enforce(zerolog.Nop(), false)
+		stop := Budget(1<<30).Enforce(1<<30, zerolog.Nop(), false)
 		during := readHeap().percent
 		stop()
 		if after := readHeap().percent; during != want || after != before {
@@ -114,24 +115,52 @@ func TestCollectorSetsOnlyTheDefaultPercent(t *testing.T) {
 	runtime.KeepAlive(buffers)
 }
 
-func TestFixedGarbageReplacesTheCostOfMarking(t *testing.T) {
+func TestLimitLeavesRoomForGarbage(t *testing.T) {
+	const overhead = 20
+	for name, c := range map[string]struct{ total, divided, perSecond, live, want int64 }{
+		"an ordinary app":              {1000, 1000, 0, 200, 1000},
+		"an app beyond its budget":     {1000, 1000, 8000, 2000, 2500 + overhead},
+		"a small rollup":               {1000, 48, 50, 100, 148 + overhead},
+		"a large rollup":               {1000, 48, 50, 400, 500 + overhead},
+		"pass-through":                 {1000, 48, 400, 200, 300 + overhead},
+		"pass-through near its budget": {300, 48, 400, 200, 300},
+	} {
+		if got := limitFor(c.total, c.divided, c.perSecond, heapFigures{live: c.live, overhead: overhead}); got != c.want {
+			t.Errorf("%s: the limit is %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestDividedBudgetLowersTheLimit(t *testing.T) {
 	if ownLimit() > 0 {
 		t.Skip("GOMEMLIMIT is set")
 	}
+	const whole = 1 << 40
 	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
-	defer func() { enforced.garbageFor = garbageByCost }()
-	buffers := make([]byte, 100<<20)
-	runtime.GC()
-	for garbage, want := range map[int64]int{0: lowestPercent, 1 << 30: defaultPercent} {
-		FixGarbage(garbage)
-		stop := Budget(1<<30).Enforce(zerolog.Nop(), false)
-		got := readHeap().percent
+	Budget(whole).Enforce(whole, zerolog.Nop(), false)() // an app that has stopped no longer counts
+	for percent, wantLower := range map[int]bool{defaultPercent: true, 200: false} {
+		debug.SetGCPercent(percent)
+		stop := Budget(whole).Enforce(Smallest, zerolog.Nop(), false)
+		limit := debug.SetMemoryLimit(-1)
 		stop()
-		if got != want {
-			t.Errorf("with %d bytes of garbage, GOGC is %d, want %d", garbage, got, want)
+		if isLower := limit < whole; isLower != wantLower {
+			t.Errorf("with GOGC=%d, the limit is %d MiB", percent, limit>>20)
 		}
 	}
-	runtime.KeepAlive(buffers)
+}
+
+func TestAllocationRateIsAnAverage(t *testing.T) {
+	var rate allocationRate
+	start := time.Now()
+	for _, c := range []struct {
+		elapsed         time.Duration
+		allocated, want int64
+	}{{0, 5000, 0}, {time.Second, 5800, 0}, {2 * time.Second, 5800, 400}, {3 * time.Second, 5800, 400}, {6 * time.Second, 6000, 50}} {
+		rate.observe(c.allocated, start.Add(c.elapsed))
+		if rate.perSecond != c.want {
+			t.Errorf("after %v, the rate is %d, want %d", c.elapsed, rate.perSecond, c.want)
+		}
+	}
 }
 
 func TestOnlyAnAppOfRollupsDividesLessThanItsBudget(t *testing.T) {

@@ -21,25 +21,21 @@ const (
 	defaultPercent, lowestPercent = 100, 25
 	// harmlessGarbage is too little memory to be worth extra collections.
 	harmlessGarbage = 64 << 20
+	// collectionsPerSecond is how often the collector may have to run to keep garbage within a divided budget.
+	collectionsPerSecond = 4
+	// rateInterval is the time over which the allocation rate is averaged, so that a short burst doesn't raise the limit.
+	rateInterval = 2 * time.Second
 )
 
 // enforced is the sum of the budgets of the running apps, because a process has only one garbage collector.
 var enforced = struct {
 	sync.Mutex
-	total int64
+	// total is the sum of the whole budgets, and divided the sum of their parts from [Budget.ToDivide].
+	total, divided int64
 	// percent is the GOGC that adjust has set last.
 	percent int
-	// garbageFor returns how much garbage a heap with so much scannable memory may have. See [FixGarbage].
-	garbageFor func(scannable int64) int64
-}{percent: defaultPercent, garbageFor: garbageByCost}
-
-// FixGarbage makes [Budget.Enforce] allow a fixed amount of garbage for the rest of the process's life, however much it costs
-// to mark the heap. The amount is still kept between a quarter of the live heap and all of it.
-func FixGarbage(bytes int64) {
-	enforced.Lock()
-	defer enforced.Unlock()
-	enforced.garbageFor = func(int64) int64 { return bytes }
-}
+	rate    allocationRate
+}{percent: defaultPercent}
 
 // Enforce makes the garbage collector keep the process within the budget until stop is called. Without a limit, the
 // collector lets the heap grow to twice its live size.
@@ -51,16 +47,17 @@ func FixGarbage(bytes int64) {
 // Below the limit, Enforce keeps garbage in proportion to the cost of collecting it (see garbageByCost), unless the program has
 // its own limit or its own GOGC.
 //
+// divided is the result of [Budget.ToDivide]. If it is less than b, the limit stays closer to the live heap (see limitFor).
 // storesInMemory means that the app has no state directory, so that the warning should advise one.
-func (b Budget) Enforce(log zerolog.Logger, storesInMemory bool) (stop func()) {
+func (b Budget) Enforce(divided Budget, log zerolog.Logger, storesInMemory bool) (stop func()) {
 	advice := "raise Config.MemoryBytes, or run more processes"
 	if storesInMemory {
 		advice = "set Config.StateDir to keep the stores on disk, " + advice
 	}
-	adjust(int64(b))
+	adjust(b, divided)
 	var warned time.Time
 	stopChecking := background.Every(checkInterval, func(now time.Time) {
-		if total, limit := adjust(0); limit > total && now.Sub(warned) >= warnInterval {
+		if total, limit := adjust(0, 0); limit > total && now.Sub(warned) >= warnInterval {
 			warned = now
 			log.Warn().Int64("budget", total).Int64("needed", limit).
 				Msg("the process needs more memory than its budget: " + advice)
@@ -68,27 +65,33 @@ func (b Budget) Enforce(log zerolog.Logger, storesInMemory bool) (stop func()) {
 	})
 	return func() {
 		stopChecking()
-		adjust(-int64(b))
+		adjust(-b, -divided)
 	}
 }
 
-// adjust changes the sum of the budgets and updates the limit of the garbage collector. It returns both.
-func adjust(change int64) (total, limit int64) {
+// adjust adds an app's budget to the sums, and updates the garbage collector. It returns the total budget and the collector's limit.
+func adjust(whole, divided Budget) (total, limit int64) {
 	enforced.Lock()
 	defer enforced.Unlock()
-	enforced.total += change
+	enforced.total += int64(whole)
+	enforced.divided += int64(divided)
 	limit = math.MaxInt64
 	percent := defaultPercent
 	heap := readHeap()
+	enforced.rate.observe(heap.allocated, time.Now())
+	hasOwnPercent := heap.percent != enforced.percent
+	allowed := enforced.divided
+	if hasOwnPercent { // a lower limit would override the program's choice
+		allowed = enforced.total
+	}
 	if enforced.total > 0 {
-		limit = limitFor(enforced.total, heap.live, heap.overhead)
-		percent = percentFor(heap.live, enforced.garbageFor(heap.scannable))
+		limit = limitFor(enforced.total, allowed, enforced.rate.perSecond, heap)
+		percent = percentFor(heap.live, garbageByCost(heap.scannable))
 	}
 	if ownLimit() > 0 {
 		return enforced.total, limit
 	}
 	debug.SetMemoryLimit(limit)
-	hasOwnPercent := heap.percent != enforced.percent
 	if !hasOwnPercent && percent != enforced.percent {
 		debug.SetGCPercent(percent)
 		enforced.percent = percent
@@ -109,8 +112,31 @@ func percentFor(live, garbage int64) int {
 	return int(min(max(100*garbage/max(live, 1), lowestPercent), defaultPercent))
 }
 
-// limitFor returns the garbage collector's memory limit. It allows at least 25% of the live heap for garbage.
-func limitFor(budget, live, overhead int64) int64 { return max(budget, live+live/4+overhead) }
+// limitFor returns the garbage collector's memory limit, which is normally the total budget. It always allows at least 25% of
+// the live heap for garbage.
+//
+// Like the other shares, garbage must also fit into the divided budget. That matters only for a rollup, whose heap consists of
+// long-lived series: doubling their memory would save only a few percent of CPU time. But a rollup that passes samples through
+// can allocate 400 MB per second. It gets 100 MB for garbage, or it would spend a quarter of its time collecting.
+func limitFor(total, divided, allocatedPerSecond int64, heap heapFigures) int64 {
+	needed := heap.live + heap.overhead
+	garbage := min(total-needed, max(divided, allocatedPerSecond/collectionsPerSecond))
+	return needed + max(garbage, heap.live/4)
+}
+
+// allocationRate measures how many bytes the process allocates per second.
+type allocationRate struct {
+	perSecond int64
+	// allocated is the process's total at the time since, when the current interval began.
+	allocated int64
+	since     time.Time
+}
+
+func (r *allocationRate) observe(allocated int64, now time.Time) {
+	if elapsed := now.Sub(r.since); elapsed >= rateInterval {
+		*r = allocationRate{perSecond: int64(float64(allocated-r.allocated) / elapsed.Seconds()), allocated: allocated, since: now}
+	}
+}
 
 // heapFigures describes the garbage collector's state.
 type heapFigures struct {
@@ -120,15 +146,20 @@ type heapFigures struct {
 	scannable int64
 	// overhead is the memory of the runtime that no collection frees.
 	overhead int64
-	percent  int // the current GOGC
+	// allocated is the total of all allocations since the process started.
+	allocated int64
+	percent   int // the current GOGC
 }
 
 func readHeap() heapFigures {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}, {Name: "/gc/gogc:percent"}, {Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/released:bytes"},
+		{Name: "/gc/heap/allocs:bytes"},
 	}
 	metrics.Read(samples)
 	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
-	return heapFigures{live: value(0), scannable: value(1), percent: int(value(2)), overhead: value(3) - value(4) - value(5) - value(6)}
+	return heapFigures{
+		live: value(0), scannable: value(1), percent: int(value(2)), overhead: value(3) - value(4) - value(5) - value(6), allocated: value(7),
+	}
 }

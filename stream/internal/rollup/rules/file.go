@@ -84,7 +84,7 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 	if top.values["send"] == nil {
 		f.page = true
 	}
-	if f.Passes() && len(f.remotes) == 0 {
+	if f.passes() && len(f.remotes) == 0 {
 		r.complain(cmp.Or(top.values["send"], root), "samples can pass through only to servers: add remote_write to send, or remove pass_through and keep_input")
 	}
 	least := f.leastMaxBytes()
@@ -112,8 +112,8 @@ func parse(path string, text []byte, getenv func(string) string) (*File, error) 
 	return f, r.err(path)
 }
 
-// Passes reports whether any samples pass through.
-func (f *File) Passes() bool { return f.receiver.Pass.Unselected || len(f.receiver.Pass.Rules) > 0 }
+// passes reports whether any samples pass through.
+func (f *File) passes() bool { return f.receiver.Pass.Unselected || len(f.receiver.Pass.Rules) > 0 }
 
 func (f *File) readReceive(r *reader, n node) {
 	c := &f.receiver

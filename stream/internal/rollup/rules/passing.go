@@ -36,7 +36,7 @@ func (f *File) passingKey() string { return f.name + "/passing" }
 
 // encodePassing encodes the file's pass-through settings. It returns nil if nothing passes through.
 func (f *File) encodePassing() []byte {
-	if !f.Passes() {
+	if !f.passes() {
 		return nil
 	}
 	p := passSettings{map[string]string{}, f.receiver.Pass.Unselected, f.receiver.Pass.Rules}

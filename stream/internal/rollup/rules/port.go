@@ -139,7 +139,7 @@ func (p *port) follow(ctx context.Context, r *program.Running, s *setup, address
 	config.Logger = r.Config.Logger
 	config.Metrics = replacing{r.Config.Metrics}
 	config.MemoryBytes = r.Config.MemoryBytes
-	p.hasPassed = p.hasPassed || s.Passes()
+	p.hasPassed = p.hasPassed || s.passes()
 	if p.hasPassed && len(s.remotes) > 0 {
 		config.Pass.Writer = p.passing
 	}
