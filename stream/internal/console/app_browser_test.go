@@ -1,7 +1,6 @@
 package console
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -61,21 +60,4 @@ func TestBrowserReprocessesADeadLetter(t *testing.T) {
 	b.see(".notice", "Sent 1 dead letter back")
 	b.see(".empty", "No dead letters are waiting")
 	a.until("/api/apps/revenue/stores/totals?key=JP", `"value": "7"`)
-}
-
-func TestBrowserComparesTwoPlans(t *testing.T) {
-	slow.Test(t)
-	t.Parallel()
-	needBrowser(t)
-	a := newFixture(t).newRevenue("out")
-	a.start()
-	b := a.open("/apps/revenue/plan")
-	b.Eval(fmt.Sprintf(`{const d = new DataTransfer(); d.items.add(new File([%q], "plan.json")); document.querySelector("[type=file]").files = d.files; 0}`, a.export(time.Hour)))
-	b.follow("button", "Compare")
-	b.see(".notice", "would refuse to start")
-	b.see("#differences li:has(.critical)", "totals")
-	b.fill("plan", a.export(time.Minute))
-	b.follow("button", "Compare")
-	b.see(".notice", "can start")
-	b.see("#differences li:has(.info)", "rates")
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,10 +12,8 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -62,17 +58,6 @@ func (a *revenueApp) topology(window time.Duration) *topology.Topology {
 }
 
 func (a *revenueApp) start() (stop func()) { return a.run("revenue", a.topology(time.Minute)) }
-
-// export returns the plan of a program with other windows and a further store.
-func (a *revenueApp) export(window time.Duration) string {
-	t := a.topology(window)
-	t.From(topology.NewTopic("exchange-rates", serde.String, serde.Float64)).ToTable("rates")
-	p, err := t.Build()
-	must(a.t, err)
-	text, err := deploy.NewManifest(plan.Open(p), "revenue", nil).Encode()
-	must(a.t, err)
-	return string(text)
-}
 
 // sell writes a sale of 7 cents.
 func (a *revenueApp) sell(country, currency string, at time.Time) {
@@ -175,9 +160,6 @@ func newAppShowcase(t *testing.T) (*fixture, []showcase) {
 		f.send("/api/apps/revenue/operators/convert", nil)
 		time.Sleep(time.Second)
 	}
-	resp, err := http.PostForm(f.url+"/apps/revenue/plan", url.Values{"token": {f.console.token("")}, "plan": {a.export(time.Hour)}})
-	must(t, err)
-	resp.Body.Close()
 	return f, []showcase{
 		{"app", "/apps/revenue", "light"},
 		{"app-operator", "/apps/revenue/operators/totals", "dark"},
@@ -192,7 +174,7 @@ func newAppShowcase(t *testing.T) (*fixture, []showcase) {
 		{"app-tasks", "/apps/revenue/tasks", ""},
 		{"app-failing", "/apps/invoicing/tasks", ""},
 		{"app-letters", "/apps/revenue/dead-letters", ""},
-		{"app-plan", resp.Request.URL.RequestURI(), ""},
+		{"app-plan", "/apps/revenue/plan", ""},
 	}
 }
 

@@ -175,11 +175,7 @@ func TestOverviewAndSearchShowApps(t *testing.T) {
 	a.until("/apps/invoicing/tasks", "<small>Failed ")
 	a.until("/search?q=invoic", `"/apps/invoicing"`)
 	a.until("/search?q=invoic", `"/apps/invoicing/stores/invoices"`)
-	for text, want := range map[string]string{"{": "--plan=export", a.export(time.Hour): "plan belongs to app"} {
-		if status, body := a.post("/apps/invoicing/plan", "plan", text); status != http.StatusBadRequest || !strings.Contains(body, want) {
-			t.Errorf("plan %.20s: %d %s", text, status, body)
-		}
-	}
+	a.until("/apps/invoicing/plan", "leat topology plan --file")
 	stop()
 	await.True(t, "a deploy is not a problem", func() bool {
 		return slices.ContainsFunc(get[overviewData](a.fixture, "/").Apps, func(row appRow) bool {

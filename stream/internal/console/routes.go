@@ -60,8 +60,7 @@ func (c *Console) routes() *http.ServeMux {
 	m.page("/apps/{app}/topics", "app-topics", ofApp.show(appTopicsPage))
 	m.page("/apps/{app}/dead-letters", "app-letters", ofAppRecords.show(lettersPage))
 	m.change("/apps/{app}/dead-letters", reprocess)
-	m.page("/apps/{app}/plan", "app-plan", planPage)
-	m.change("/apps/{app}/plan", comparePlan)
+	m.page("/apps/{app}/plan", "app-plan", ofApp.show(planPage))
 
 	m.page("/cluster", "cluster", ofCluster.show(clusterPage))
 	m.page("/search", "search", searchPage)

@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -47,8 +46,7 @@ type session struct {
 	// isPlan caches, by topic ID, whether a topic is an app's plan topic. It is accessed only while loading a snapshot.
 	isPlan map[[16]byte]bool
 
-	appSurvey    appSurvey
-	uploadedPlan atomic.Pointer[uploadedPlan]
+	appSurvey appSurvey
 
 	// Guarded by Console.mu.
 	requests int
