@@ -18,8 +18,8 @@ import (
 )
 
 func clusterCommand() *cobra.Command {
-	return command.Group("cluster", "List brokers, move replicas, remove brokers, change the quorum and features, watch metadata",
-		clusterBrokers, clusterRebalance, clusterMoves, clusterDrain, clusterUndrain, clusterUnregister, clusterQuorum, clusterFeatures, clusterWatch)
+	return command.Group("cluster", "List brokers, move replicas, remove brokers, change the quorum and features",
+		clusterBrokers, clusterRebalance, clusterMoves, clusterDrain, clusterUndrain, clusterUnregister, clusterQuorum, clusterFeatures)
 }
 
 func clusterRebalance(c *command.Connection) *cobra.Command {
