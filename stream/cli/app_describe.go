@@ -252,11 +252,8 @@ func describeApp(ctx context.Context, s *command.Session, name string, apps []st
 	for _, rebuild := range facts.Rebuilds {
 		app.addRebuild(rebuild)
 	}
-	var manifest *deploy.Manifest
-	if facts.PlanErr == nil {
-		manifest, err = plantopic.ReadVisibleManifest(ctx, s.Client, name)
-		app.Rebuilt = manifest.LastFindings()
-	}
+	manifest := facts.Manifest
+	app.Rebuilt = manifest.LastFindings()
 	app.lagErr = app.groupErr
 	if app.groupErr == nil {
 		app.lagErr = app.addSources(ctx, s, manifest)

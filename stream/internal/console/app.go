@@ -19,7 +19,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -346,14 +345,6 @@ func partsOf(m *deploy.Manifest) int {
 
 func (a *app) answering() []processRow {
 	return slices.DeleteFunc(slices.Clone(a.processes), func(p processRow) bool { return p.status == nil })
-}
-
-// storedPlan returns the plan that an app last ran, or nil if there is no plan or the visitor can't read it.
-func (s *session) storedPlan(ctx context.Context, name string) (*deploy.Manifest, error) {
-	if s.console.excludes(plan.ManifestTopicName(name)) {
-		return nil, nil
-	}
-	return plantopic.ReadVisibleManifest(ctx, s.client, name)
 }
 
 // topicsOf returns a graph that contains only the topics of plan m. If m is nil, the graph is empty.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
@@ -21,12 +22,12 @@ func (d planData) Topics() []deploy.ManifestTopic {
 }
 
 func planPage(ctx context.Context, r *request, a *app) (any, error) {
+	if client.IsOutage(a.facts.PlanErr) {
+		return nil, a.facts.PlanErr
+	}
 	// Prefer the stored plan: a starting program compares against it, and it includes retired stores. A stateless app may
 	// not have one.
-	stored, err := r.storedPlan(ctx, a.App)
-	if err != nil {
-		return nil, err
-	}
+	stored := a.facts.Manifest
 	access, _, err := r.accessTo(ctx, a.App, topicsOf(stored).Topics) // check again: during a deploy, the stored plan may name other topics
 	if err == nil && (a.Access == seeTasks || access == seeTasks) {
 		return nil, statusError{http.StatusForbidden, "the plan is hidden: the app uses a topic that you may not describe, or that is excluded from the console"}

@@ -4,9 +4,13 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -60,6 +64,23 @@ func TestAppShowsTheEstimateAndProblemsOfItsRebuild(t *testing.T) {
 			t.Errorf("the page lacks %q:\n%s", want, page)
 		}
 	}
+}
+
+func TestRunningAppShowsWhatItsLastDeployRebuilt(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.topic("shop-plan", 1)
+	m := &deploy.Manifest{Format: deploy.ManifestFormat, App: "shop"}
+	m.Generation = 1
+	m.Entries = []deploy.Entry{{Place: "store totals", Generation: 1, Verified: &deploy.Finding{Lost: 2, MissedUntil: plan.NoTime}}}
+	manifest, err := m.Encode()
+	must(t, err)
+	must(t, plantopic.Write(t.Context(), f.client, "shop", "shop/lifecycle/1/a", []byte(`{"generation":1,"manifest":`+string(manifest)+"}"), time.Now()))
+	f.pretend("shop", "p", fakePort(t, `{"state": "running"}`))
+	await.True(t, "the page of the running app has the finding", func() bool {
+		_, page := f.send("/apps/shop", nil)
+		return strings.Contains(page, "lacks 2 records that only failed in the rebuild") && !strings.Contains(page, "be checked")
+	})
 }
 
 func TestAnotherVersionIsShownApart(t *testing.T) {

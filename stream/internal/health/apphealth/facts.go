@@ -22,7 +22,7 @@ type Facts struct {
 	GroupErr    error
 
 	// These fields come from the app's plan topic, and are incomplete if PlanErr is set. If a serving process has
-	// answered, the fields other than Stalls and Unfinished aren't needed, and may be left empty.
+	// answered, Intent and IntentTime aren't needed, and may be left empty.
 	Stalls     []plantopic.Stall // reported by processes that haven't been able to join the group
 	Manifest   *deploy.Manifest  // nil if the manifest is missing or this release can't read it
 	Unfinished plantopic.Unfinished

@@ -132,7 +132,8 @@ func (g *Gatherer) askProcesses(ctx context.Context, members []Process, isRebala
 }
 
 // readPlanTopic reads the app's plan topic to find an unfinished operation, and processes that are stuck before joining
-// the group. If everything is true, it also reads the manifest, and whether the app was stopped on purpose.
+// the group. It also reads the manifest. If everything is true, a malformed manifest is an error, and readPlanTopic finds out
+// whether the app was stopped on purpose.
 func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool) (err error) {
 	if g.excludes(plan.ManifestTopicName(f.App)) {
 		return fmt.Errorf("the topic is excluded: %w", client.ErrNotAuthorized)
@@ -148,8 +149,11 @@ func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool)
 	if err == nil {
 		f.Unfinished, err = plantopic.UnfinishedOf(f.App, record)
 	}
-	if err == nil && everything {
+	if err == nil {
 		f.Manifest, err = plantopic.ManifestOf(record)
+		if !everything {
+			return nil
+		}
 	}
 	isOtherRelease := errors.Is(err, deploy.ErrManifest) && !errors.Is(err, deploy.ErrMalformed)
 	if err != nil && !isOtherRelease {
