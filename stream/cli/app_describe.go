@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -238,16 +237,16 @@ health is reported as unknown.`,
 
 // describeApp describes an app, and looks for its rebuilds among the IDs in apps.
 func describeApp(ctx context.Context, s *command.Session, name string, apps []string) (*appJSON, error) {
-	facts, healths, err := gatherFacts(ctx, s, name, apps)
+	facts, err := gatherFacts(ctx, s, name, apps)
 	if err != nil {
 		return nil, err
 	}
 	app := &appJSON{App: name, Assessment: apphealth.Assess(facts, time.Now()), Processes: []processJSON{}, Sources: []sourceJSON{}, groupErr: facts.GroupErr}
 	for _, p := range facts.Processes {
-		app.Processes = append(app.Processes, describeProcess(p, healths[p.MemberID]))
+		app.Processes = append(app.Processes, describeProcess(p))
 	}
 	for _, p := range facts.Others {
-		app.Others = append(app.Others, describeProcess(p, healths[p.MemberID]))
+		app.Others = append(app.Others, describeProcess(p))
 	}
 	for _, rebuild := range facts.Rebuilds {
 		app.addRebuild(rebuild)
@@ -264,28 +263,25 @@ func describeApp(ctx context.Context, s *command.Session, name string, apps []st
 	return app, s.TolerateOutage(err, "it is unknown whether app "+name+" has unused topics")
 }
 
-// gatherFacts collects the facts about an app. It also returns each process's full health report, keyed by member ID.
-func gatherFacts(ctx context.Context, s *command.Session, name string, apps []string) (*apphealth.Facts, map[string]*report.Health, error) {
+// gatherFacts collects the facts about an app. They include each process's full health report.
+func gatherFacts(ctx context.Context, s *command.Session, name string, apps []string) (*apphealth.Facts, error) {
 	env := command.EnvironmentOf(ctx)
 	ports, err := status.NewClientWithDialer(status.CredentialsFrom(env.Getenv), zerolog.Nop(), env.Dial)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	defer ports.Close()
-	var mu sync.Mutex
-	healths := map[string]*report.Health{}
-	ask := func(ctx context.Context, p apphealth.Process) (*status.Status, error) {
+	ask := func(ctx context.Context, p *apphealth.Process) error {
 		h := &report.Health{}
 		if err := ports.Get(ctx, p.Process, status.HealthPath, nil, h); err != nil {
-			return nil, err
+			return err
 		}
-		mu.Lock()
-		defer mu.Unlock()
-		healths[p.MemberID] = h
-		return &status.Status{State: h.State.String(), Paused: h.Paused, Problems: h.Problems, Rebuild: h.Rebuild}, nil
+		p.Health = h
+		p.Status = &status.Status{State: h.State.String(), Paused: h.Paused, Problems: h.Problems, Rebuild: h.Rebuild}
+		return nil
 	}
 	g := apphealth.Gatherer{Client: s.Client, Apps: apps, Ask: ask, Timeout: s.Timeout / 3}
-	return g.Gather(ctx, name), healths, ctx.Err()
+	return g.Gather(ctx, name), ctx.Err()
 }
 
 func unusedTopics(ctx context.Context, s *command.Session, manifest *deploy.Manifest) ([]string, error) {
@@ -331,10 +327,10 @@ func (a *appJSON) addSources(ctx context.Context, s *command.Session, manifest *
 }
 
 // describeProcess combines a process's group membership with its own health report.
-func describeProcess(p apphealth.Process, health *report.Health) processJSON {
+func describeProcess(p apphealth.Process) processJSON {
 	out := processJSON{
 		ID: p.MemberID, InstanceID: p.InstanceID, Host: p.Host, Role: p.Role, Version: p.Version,
-		Address: p.Address, Tasks: p.Tasks, Standbys: p.Standbys, Health: health,
+		Address: p.Address, Tasks: p.Tasks, Standbys: p.Standbys, Health: p.Health,
 	}
 	if p.Err != nil {
 		out.NoHealth = p.Err.Error()

@@ -169,12 +169,11 @@ func (s *session) withScope(ctx context.Context, app string) (context.Context, e
 }
 
 func (s *session) loadApp(ctx context.Context, ports *status.Lease, now *snapshot, g groupRow) (*app, error) {
-	ask := func(ctx context.Context, p apphealth.Process) (answer *status.Status, err error) {
-		err = s.console.contain(func() error {
-			answer, err = askStatus(ctx, ports, p.Process)
+	ask := func(ctx context.Context, p *apphealth.Process) error {
+		return s.console.contain(func() (err error) {
+			p.Status, err = askStatus(ctx, ports, p.Process)
 			return err
 		})
-		return answer, err
 	}
 	gatherer := apphealth.Gatherer{Client: s.client, Apps: now.appIDs(), Ask: ask, Timeout: s.console.partTimeout, Excludes: s.console.excludes}
 	facts := gatherer.Gather(ctx, g.Name)

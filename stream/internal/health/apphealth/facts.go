@@ -40,6 +40,8 @@ type Process struct {
 	MemberID, InstanceID string
 	Status               *status.Status
 	Err                  error
+	// Health is set if [Gatherer.Ask] has derived Status from the process's health report.
+	Health *report.Health
 }
 
 // Members returns the serving processes, followed by the others.

@@ -23,9 +23,9 @@ type Gatherer struct {
 	Client *client.Client
 	// Apps lists the IDs among which the gatherer looks for an app's rebuilds.
 	Apps []string
-	// Ask fetches a process's status from its query port. It is called concurrently, and must fill in at least State,
-	// Paused, Problems and Rebuild. Timeout is the deadline for querying all of an app's processes.
-	Ask     func(context.Context, Process) (*status.Status, error)
+	// Ask queries a process's port, and sets the process's Status unless it fails. It is called concurrently, and must fill in at
+	// least State, Paused, Problems and Rebuild. Timeout is the deadline for querying all of an app's processes.
+	Ask     func(context.Context, *Process) error
 	Timeout time.Duration
 	// Excludes, if not nil, reports whether the gatherer must ignore a topic.
 	Excludes func(topic string) bool
@@ -126,7 +126,7 @@ func (g *Gatherer) askProcesses(ctx context.Context, members []Process, isRebala
 			p.Err = errors.New("processes can't be found during a rebalance: try again in a few seconds")
 			continue
 		}
-		asking.Go(func() { p.Status, p.Err = g.Ask(ctx, *p) })
+		asking.Go(func() { p.Err = g.Ask(ctx, p) })
 	}
 	asking.Wait()
 }
