@@ -79,14 +79,10 @@ func (o operatorRow) WatermarkText() string {
 // watermarkText describes a watermark relative to the wall clock, as in "5 s ago". If it is days away, the app is probably
 // processing old records, so a date says more.
 func watermarkText(watermark, now time.Time) string {
-	switch age := now.Sub(watermark); {
-	case age.Abs() >= 48*time.Hour:
+	if now.Sub(watermark).Abs() >= 48*time.Hour {
 		return watermark.UTC().Format("2006-01-02 15:04 UTC")
-	case age < 0:
-		return "in " + duration(-age)
-	default:
-		return duration(age) + " ago"
 	}
+	return relativeTo(now, watermark)
 }
 
 // PerRecord returns the average processing time per record.

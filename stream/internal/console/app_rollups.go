@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
@@ -50,14 +49,6 @@ func (r ruleRow) Ratio() string {
 		return fmt.Sprintf("%.1f : 1", float64(r.In)/float64(r.Out))
 	}
 	return fmt.Sprintf("1 : %.1f", float64(r.Out)/float64(r.In))
-}
-
-// Age formats the time since a Unix timestamp in milliseconds, as in "5s ago".
-func (rollupsData) Age(ms int64) string {
-	if ms == 0 {
-		return "–"
-	}
-	return max(0, time.Since(time.UnixMilli(ms))).Round(time.Second).String() + " ago"
 }
 
 // dropExplanations lists the reasons why a rollup drops samples, in display order.

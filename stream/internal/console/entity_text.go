@@ -53,18 +53,6 @@ func pathOf(d *jsontext.Decoder) string {
 	return lastRunes(strings.Join(parts, "."), 60)
 }
 
-// relative formats a Unix time in milliseconds relative to now, as in "in 5 min" or "3 s ago".
-func relative(ms int64) string {
-	switch ahead := time.Until(time.UnixMilli(ms)); {
-	case ahead.Abs() < 2*time.Second:
-		return "now"
-	case ahead > 0:
-		return "in " + duration(ahead)
-	default:
-		return duration(-ahead) + " ago"
-	}
-}
-
 func keyLink(app, entity, key string) string {
 	return link("apps", app, "entities", entity, "key") + "?key=" + url.QueryEscape(key)
 }

@@ -65,6 +65,25 @@ func duration(ms any) string {
 	})
 }
 
+// relative formats milliseconds since the Unix epoch as in "in 5 min", "now" or "3 s ago". The time 0 is unknown.
+func relative(ms int64) string {
+	if ms == 0 {
+		return unknown
+	}
+	return relativeTo(time.Now(), time.UnixMilli(ms))
+}
+
+func relativeTo(now, at time.Time) string {
+	switch ahead := at.Sub(now); {
+	case ahead.Abs() < 2*time.Second:
+		return "now"
+	case ahead > 0:
+		return "in " + duration(ahead)
+	default:
+		return duration(-ahead) + " ago"
+	}
+}
+
 // timeText formats milliseconds since the Unix epoch in UTC, so that a shared page reads the same everywhere.
 func timeText(ms any) string {
 	return numeric(ms, func(n int64) string { return time.UnixMilli(n).UTC().Format("2006-01-02 15:04:05.000") })
