@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"cmp"
 	"context"
 	"net"
 	"slices"
@@ -104,16 +103,10 @@ func (v *Broker) add(d kadm.DescribedLogDir) {
 
 // Sizes returns the broker's totals across all log directories. A total is nil if no directory reports that value.
 func (v *Broker) Sizes() (data, free, disk *int64) {
-	add := func(sum, n *int64) *int64 {
-		if sum == nil || n == nil {
-			return cmp.Or(sum, n)
-		}
-		return new(*sum + *n)
-	}
 	for _, d := range v.Directories {
-		data = add(data, d.Data)
-		free = add(free, d.Free)
-		disk = add(disk, d.Disk)
+		Add(&data, d.Data)
+		Add(&free, d.Free)
+		Add(&disk, d.Disk)
 	}
 	return data, free, disk
 }
