@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/pause"
@@ -80,7 +79,7 @@ func (a *App) keepIntent(ctx context.Context, p *process) {
 	}
 	a.writeIntent(ctx, p, plantopic.Running)
 	for wake.Await(ctx, a.rebalanced) {
-		if slices.Contains(a.monitor.Owned(), plan.TaskID{}) { // only the first task's owner writes, to avoid duplicates
+		if a.monitor.OwnsFirstTask() { // only the first task's owner writes, to avoid duplicates
 			a.writeIntent(ctx, p, plantopic.Running)
 		}
 	}

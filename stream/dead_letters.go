@@ -3,12 +3,10 @@ package stream
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
 	"github.com/leatlog/leat/stream/report"
@@ -33,7 +31,7 @@ func (a *App) countDeadLetters(ctx context.Context, p *process) {
 	}
 	deniedAt := make([]time.Time, len(counters))
 	for len(counters) > 0 && pause.For(ctx, lettersInterval) {
-		responsible := slices.Contains(a.monitor.Owned(), plan.TaskID{})
+		responsible := a.monitor.OwnsFirstTask()
 		for i, c := range counters {
 			if !responsible {
 				a.monitor.SetProblems(lettersIn(c))

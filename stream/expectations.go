@@ -46,9 +46,8 @@ func (a *App) watchRecords(ctx context.Context, p *process) {
 	}
 	tick, interval := a.cfg.tuning().Patience/30, a.cfg.tuning().Patience/6
 	var judgedAt time.Time
-	var firstTask plan.TaskID
 	for pause.For(ctx, tick) {
-		if !slices.Contains(a.monitor.Owned(), firstTask) {
+		if !a.monitor.OwnsFirstTask() {
 			if !judgedAt.IsZero() {
 				c = a.newRecordCheck(p)
 				judgedAt = time.Time{}

@@ -12,7 +12,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/cut"
 	"github.com/leatlog/leat/stream/internal/lifecycle/cutover"
@@ -160,15 +159,11 @@ func (a *App) removeRebuilds(ctx context.Context, p *process) error {
 // runSources runs the app's sources until ctx ends. Before the cutover, it runs only the new ones that the rebuild needs.
 func (p *process) runSources(ctx context.Context) {
 	if r := p.rebuild; r != nil {
-		stop := start(func(ctx context.Context) { r.app.preload.Run(ctx, r.hasFirstTask) })
+		stop := start(func(ctx context.Context) { r.app.preload.Run(ctx, r.app.monitor.OwnsFirstTask) })
 		p.Startup.AwaitSettled(ctx)
 		stop()
 	}
 	p.whenSettled(p.sources.Run)(ctx)
-}
-
-func (r *rebuildRun) hasFirstTask() bool {
-	return slices.Contains(r.app.monitor.Owned(), plan.TaskID{})
 }
 
 // runningRebuild returns the App that is rebuilding this one's stores, or nil.

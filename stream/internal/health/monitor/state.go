@@ -79,6 +79,10 @@ func (m *Monitor) SetOwned(tasks []plan.TaskID) {
 	m.update(func() { m.owned = tasks })
 }
 
+// OwnsFirstTask reports whether this process has the app's first task. That makes it the one process that does the chores which
+// concern the whole app.
+func (m *Monitor) OwnsFirstTask() bool { return slices.Contains(m.Owned(), plan.TaskID{}) }
+
 // Owned returns the tasks of this process, in order. The slice does not change.
 func (m *Monitor) Owned() []plan.TaskID {
 	m.mu.RLock()
