@@ -247,7 +247,7 @@ type Config struct {
 // QueryPort configures a process's query port. Other processes discover the address through the consumer group.
 type QueryPort struct {
 	// Listen is the address to listen on: HOST:PORT or "off". Port 0 picks a free port. With "off", other processes'
-	// queries for this process's keys fail with [report.ErrNotOwner].
+	// queries for this process's keys fail with [ErrNotOwner].
 	//
 	// If Token or KeyStore is set, the default is a free port on the IP address that the process uses to reach the
 	// brokers. Otherwise it is a free port on 127.0.0.1.

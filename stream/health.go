@@ -34,12 +34,16 @@ const (
 	OutOfSpace = appstate.OutOfSpace
 )
 
+// Health is a snapshot of an [App]'s progress and problems in this process. The query port serves it as JSON at
+// /health. See [report.Health] for the fields.
+type Health = report.Health
+
 // State returns the App's current lifecycle state.
 func (a *App) State() State { return a.monitor.State() }
 
 // Health returns the current health of the App in this process. While the process rebuilds stores, that includes the
 // rebuild's problems and progress.
-func (a *App) Health() report.Health {
+func (a *App) Health() Health {
 	h := a.monitor.Health()
 	if rebuild := a.runningRebuild(); rebuild != nil {
 		inner := rebuild.Health()

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/query"
+	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -25,6 +26,9 @@ var (
 	ErrNotRunning = query.ErrNotRunning
 	// ErrNoStore is returned if the App's topology has no such store.
 	ErrNoStore = query.ErrNoStore
+	// ErrNotOwner is returned if another process owns the key and can't be asked, because the query uses [Here] or the
+	// owner has no query port. The error wraps a [*report.NotOwnerError].
+	ErrNotOwner = report.ErrNotOwner
 	// ErrSuperseded is returned during a rolling deploy if a newer version has taken over, and this program can't read that
 	// version's store. Respond with status 503, so that the client tries another process. Package program avoids this error
 	// by forwarding requests to the newer version.
@@ -91,7 +95,7 @@ func InPartition(p int32) QueryOption { return func(o *queryOptions) { o.partiti
 // Reverse makes a range query yield its entries in reverse order.
 func Reverse() QueryOption { return func(o *queryOptions) { o.reverse = true } }
 
-// Here restricts a query to this process. If another process owns the key, the query fails with [report.ErrNotOwner].
+// Here restricts a query to this process. If another process owns the key, the query fails with [ErrNotOwner].
 func Here() QueryOption { return func(o *queryOptions) { o.here = true } }
 
 func queryOptionsOf(opts []QueryOption) queryOptions {
