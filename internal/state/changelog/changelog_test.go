@@ -24,23 +24,48 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func TestConfigIsChecked(t *testing.T) {
-	for _, c := range []loggedConfig{
-		{Spec: state.Spec{Name: "a b"}},
-		{Spec: state.Spec{Name: "s"}},
-		{Spec: state.Spec{Name: "s", NoChangelog: true}, CheckpointBytes: -1},
-	} {
-		if _, err := newLogged(c); err == nil {
-			t.Errorf("%+v was taken", c)
-		}
+// oneEngine is a backend that always opens the same engine.
+type oneEngine struct{ engine state.Engine }
+
+func (b oneEngine) Open(context.Context, string, state.Spec) (state.Engine, error) {
+	return b.engine, nil
+}
+
+func (oneEngine) Close() error { return nil }
+
+// openOn opens a store on an engine, restores it from log, and lets it write there.
+func openOn(t interface{ Fatal(...any) }, engine state.Engine, spec state.Spec, log *topic) *Store {
+	s, err := Open(context.Background(), oneEngine{engine}, "0_0", spec, Bounds{End: log.end}, 10*time.Second)
+	if err == nil && !spec.NoChangelog {
+		s.WriteTo(log)
+		err = s.Restore(log.records, log.end, -1)
+	}
+	if err == nil {
+		err = s.Restored(context.Background())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// fixedWriter drops all records, and answers each with err.
+type fixedWriter struct{ err error }
+
+func (w fixedWriter) Append(int64, []byte, []byte) error { return w.err }
+
+func (fixedWriter) NextOffset() int64 { return -1 }
+
+func TestSpecIsChecked(t *testing.T) {
+	if _, err := Open(context.Background(), oneEngine{newCrashEngine()}, "0_0", state.Spec{Name: "a b"}, Bounds{}, time.Hour); err == nil {
+		t.Error("an invalid name was taken")
 	}
 }
 
 func TestRecordsCarryChangelogKeys(t *testing.T) {
 	var log topic
 	spec := state.Spec{Name: "w", Kind: state.Window, WindowSize: time.Second, Retention: time.Minute}
-	l, err := newLogged(loggedConfig{Spec: spec, Engine: newCrashEngine(), Append: log.append})
-	must(t, err)
+	l := openOn(t, newCrashEngine(), spec, &log)
 	must(t, l.Put(statekey.WindowKey(nil, 7, []byte("key")), []byte("v"), 100))
 	must(t, l.Put(statekey.WindowKey(nil, 8, []byte("key")), []byte{}, 101))
 	must(t, l.Delete(statekey.WindowKey(nil, 7, []byte("key")), 102))
@@ -66,19 +91,17 @@ func TestRecordsCarryChangelogKeys(t *testing.T) {
 
 // As the first write after a start, an empty key became a record without a key, which a compacted topic refuses.
 func TestEmptyKeyIsAKey(t *testing.T) {
-	l, err := newLogged(loggedConfig{Spec: state.Spec{Name: "s"}, Engine: newCrashEngine(), Append: func(key, _ []byte, _ int64) error {
-		if key == nil {
-			return errors.New("a record has no key")
-		}
-		return nil
-	}})
-	must(t, err)
+	var log topic
+	l := openOn(t, newCrashEngine(), state.Spec{Name: "s"}, &log)
 	must(t, l.Put(nil, []byte("v"), 0))
+	if log.pending[0].Key == nil {
+		t.Error("the record has no key")
+	}
 }
 
 func TestFailedAppendWritesNothing(t *testing.T) {
-	l, err := newLogged(loggedConfig{Spec: state.Spec{Name: "s"}, Engine: newCrashEngine(), Append: func(_, _ []byte, _ int64) error { return errTopic }})
-	must(t, err)
+	l := openOn(t, newCrashEngine(), state.Spec{Name: "s"}, &topic{})
+	l.WriteTo(fixedWriter{errTopic})
 	for name, err := range map[string]error{"put": l.Put([]byte("k"), []byte("v"), 0), "delete": l.Delete([]byte("k"), 0)} {
 		if !errors.Is(err, errTopic) || !strings.Contains(err.Error(), `store "s"`) {
 			t.Errorf("%s: %v", name, err)
@@ -97,11 +120,7 @@ func TestFailedAppendWritesNothing(t *testing.T) {
 }
 
 func TestCheckpointIsDueByBytesOrTime(t *testing.T) {
-	l, err := newLogged(loggedConfig{
-		Spec: state.Spec{Name: "s", NoChangelog: true}, Engine: newCrashEngine(),
-		CheckpointBytes: 100, CheckpointInterval: 10 * time.Second,
-	})
-	must(t, err)
+	l := openOn(t, newCrashEngine(), state.Spec{Name: "s", NoChangelog: true}, &topic{})
 	begin := time.Unix(1000, 0)
 	write := func(n int) {
 		must(t, l.Put([]byte("k"), make([]byte, n), 0))
@@ -118,8 +137,9 @@ func TestCheckpointIsDueByBytesOrTime(t *testing.T) {
 	write(10)
 	due(9*time.Second, false)
 	due(10*time.Second, true)
-	must(t, l.checkpoint(state.Position{Offset: 1}, begin.Add(10*time.Second)))
+	must(t, l.Checkpoint(begin.Add(10*time.Second)))
 	due(11*time.Second, false)
+	l.uncheckpointed += checkpointBytes - 100 // stands for earlier commits
 	write(50)
 	due(11*time.Second, false)
 	write(50)
@@ -163,8 +183,8 @@ func TestRestoreBeginsOverWhenThePositionIsNotInTheChangelog(t *testing.T) {
 		r, err := newRestorer(state.Spec{Name: "s"}, e, c.bounds)
 		must(t, err)
 		_, kept := e.Model["old"]
-		if r.Reason() != c.reason || r.Next() != c.next || kept != c.kept {
-			t.Errorf("position %d in %v: %s, next %d, kept %v", c.position, c.bounds, r.Reason(), r.Next(), kept)
+		if r.reason != c.reason || r.next != c.next || kept != c.kept {
+			t.Errorf("position %d in %v: %s, next %d, kept %v", c.position, c.bounds, r.reason, r.next, kept)
 		}
 	}
 	if _, err := newRestorer(state.Spec{Name: "s"}, newCrashEngine(), Bounds{Start: 5, End: 4}); err == nil {
@@ -187,12 +207,12 @@ func TestRestoreSkipsExpiredWindows(t *testing.T) {
 	records = append(records, record.Record{Offset: 200, Timestamp: 89_000, Key: clock, Value: []byte("v")},
 		record.Record{Offset: 201, Timestamp: 500_000, Key: late, Value: []byte("v")}) // only metadata rows move the time
 	must(t, r.Add(records[:50], 150, 4))
-	if r.Next() != 150 || r.Done() {
-		t.Errorf("next offset %d, done: %v", r.Next(), r.Done())
+	if r.next != 150 || r.Done() {
+		t.Errorf("next offset %d, done: %v", r.next, r.Done())
 	}
 	must(t, r.Add(records[50:], 205, 4))
 	if !r.Done() {
-		t.Errorf("not done at offset %d", r.Next())
+		t.Errorf("not done at offset %d", r.next)
 	}
 	must(t, r.Finish(context.Background()))
 	if len(e.Model) != 12 { // the clock row, and starts 89 s to 99 s
@@ -230,14 +250,13 @@ func TestOverBadger(t *testing.T) {
 		must(t, err)
 		r, err := newRestorer(spec, engine, Bounds{End: log.end})
 		must(t, err)
-		if want := []Reason{NoCheckpoint, FromCheckpoint, FromCheckpoint, FromCheckpoint}[round]; r.Reason() != want {
-			t.Errorf("round %d: %s, want %s", round, r.Reason(), want)
+		if want := []Reason{NoCheckpoint, FromCheckpoint, FromCheckpoint, FromCheckpoint}[round]; r.reason != want {
+			t.Errorf("round %d: %s, want %s", round, r.reason, want)
 		}
 		must(t, r.Add(log.records, log.end, 0))
 		must(t, r.Finish(context.Background()))
 		storetest.MustEqual(t, engine, m)
-		l, err := newLogged(loggedConfig{Spec: spec, Engine: engine, Append: log.append})
-		must(t, err)
+		l := openOn(t, engine, spec, &log)
 		for commit := range 10 {
 			for i := range 50 {
 				key := fmt.Appendf(nil, "%d", (round*131+commit*17+i*7)%200)
@@ -248,7 +267,7 @@ func TestOverBadger(t *testing.T) {
 			log.commit(true)
 			must(t, l.Commit())
 			if commit == 5 {
-				must(t, l.checkpoint(state.Position{Offset: log.end}, time.Unix(0, 0)))
+				must(t, l.Checkpoint(time.Unix(0, 0)))
 			}
 		}
 		must(t, l.Put([]byte("never committed"), []byte("v"), 0))
@@ -259,8 +278,8 @@ func TestOverBadger(t *testing.T) {
 }
 
 func BenchmarkPutCommit(b *testing.B) {
-	l, err := newLogged(loggedConfig{Spec: state.Spec{Name: "s"}, Engine: discard{newCrashEngine()}, Append: func(_, _ []byte, _ int64) error { return nil }})
-	must(b, err)
+	l := openOn(b, discard{newCrashEngine()}, state.Spec{Name: "s"}, &topic{})
+	l.WriteTo(fixedWriter{})
 	key, value := make([]byte, 0, 32), make([]byte, 32)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {

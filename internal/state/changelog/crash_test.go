@@ -112,7 +112,9 @@ type topic struct {
 	end     int64
 }
 
-func (l *topic) append(key, value []byte, timestamp int64) error {
+func (l *topic) NextOffset() int64 { return l.end }
+
+func (l *topic) Append(timestamp int64, key, value []byte) error {
 	l.pending = append(l.pending, record.Record{Key: bytes.Clone(key), Value: bytes.Clone(value), Timestamp: timestamp})
 	return nil
 }
@@ -144,7 +146,7 @@ type machine struct {
 	spec      state.Spec
 	topic     topic
 	engine    *crashEngine
-	store     *logged
+	store     *Store
 	committed storetest.Model
 	seen      storetest.Model
 	now       int64
@@ -155,14 +157,7 @@ type machine struct {
 const retention = 20
 
 func (m *machine) open(t *rapid.T) {
-	store, err := newLogged(loggedConfig{Spec: m.spec, Engine: m.engine, Append: m.topic.append})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := store.begin(m.topic.end); err != nil {
-		t.Fatal(err)
-	}
-	m.store = store
+	m.store = openOn(t, m.engine, m.spec, &m.topic)
 	m.seen = maps.Clone(m.committed)
 	m.pending = m.newest
 }
@@ -242,7 +237,6 @@ func (m *machine) commit(t *rapid.T) {
 	if m.store.Dirty() {
 		t.Fatal("dirty after Commit")
 	}
-	m.store.committedAt(m.topic.end)
 	m.restoreWithout(t, m.store.ExpiredBefore())
 	if !maps.Equal(m.engine.Model, m.committed) {
 		t.Fatalf("the engine holds %q after Commit, want %q", m.engine.Model, m.committed)
@@ -258,7 +252,7 @@ func (m *machine) abort(*rapid.T) {
 
 func (m *machine) checkpoint(t *rapid.T) {
 	m.commit(t)
-	if err := m.store.checkpoint(state.Position{Offset: m.topic.end}, time.Unix(0, 0)); err != nil {
+	if err := m.store.Checkpoint(time.Unix(0, 0)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -310,7 +304,7 @@ func (m *machine) restore(t *rapid.T) {
 	rest := slices.Clone(m.topic.records)
 	for !r.Done() {
 		// A fetch answers with the batch that the offset is in, which may begin before.
-		rest = slices.DeleteFunc(rest, func(rec record.Record) bool { return rec.Offset < r.Next()-2 })
+		rest = slices.DeleteFunc(rest, func(rec record.Record) bool { return rec.Offset < r.next-2 })
 		n := min(len(rest), rapid.IntRange(3, 9).Draw(t, "fetch"))
 		next := m.topic.end
 		if n < len(rest) {
@@ -324,7 +318,7 @@ func (m *machine) restore(t *rapid.T) {
 		t.Fatal(err)
 	}
 	if !maps.Equal(m.engine.Model, m.committed) {
-		t.Fatalf("restored %q, committed %q, reason %s", m.engine.Model, m.committed, r.Reason())
+		t.Fatalf("restored %q, committed %q, reason %s", m.engine.Model, m.committed, r.reason)
 	}
 	if p, ok := m.engine.Position(); !ok || p.Offset != m.topic.end {
 		t.Fatalf("position after the restore = %v %v, want %d", p, ok, m.topic.end)

@@ -116,15 +116,15 @@ func (e *expired) before() int64 {
 
 // renewMetadata rewrites any metadata rows that are blocking the deletion of expired records. Otherwise a row that
 // never changes, such as a join's bucket length, would keep the whole changelog forever.
-func (l *logged) renewMetadata() error {
-	e := l.expired
+func (s *Store) renewMetadata() error {
+	e := s.expired
 	for _, key := range slices.Sorted(maps.Keys(e.metadata)) {
 		if _, isWritten := e.written[key]; isWritten || e.metadata[key] >= e.dead {
 			continue
 		}
-		value, found, err := l.Get([]byte{}, []byte(key)) // an empty value must not become nil, which would be a tombstone
+		value, found, err := s.Get([]byte{}, []byte(key)) // an empty value must not become nil, which would be a tombstone
 		if found && err == nil {
-			err = l.log([]byte(key), value, 0) // a later timestamp could make a restore expire live rows (see restorer.expiry)
+			err = s.log([]byte(key), value, 0) // a later timestamp could make a restore expire live rows (see restorer.expiry)
 		} else if err == nil {
 			delete(e.metadata, key)
 		}
@@ -135,27 +135,11 @@ func (l *logged) renewMetadata() error {
 	return nil
 }
 
-// begin starts tracking which changelog records have expired. Call it once, with the offset at which the restore
-// ended.
-func (l *logged) begin(offset int64) error {
-	if l.expired == nil {
-		return nil
-	}
-	return l.expired.begin(l, offset)
-}
-
-// committedAt records the changelog's end offset after a Commit.
-func (l *logged) committedAt(offset int64) {
-	if l.expired != nil {
-		l.expired.committed(offset)
-	}
-}
-
 // ExpiredBefore returns the changelog offset before which all rows have expired, so that the
 // records can be deleted. It returns 0 for stores whose rows do not expire.
-func (l *logged) ExpiredBefore() int64 {
-	if l.expired == nil {
+func (s *Store) ExpiredBefore() int64 {
+	if s.expired == nil {
 		return 0
 	}
-	return l.expired.before()
+	return s.expired.before()
 }

@@ -17,9 +17,7 @@ func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
 	clockRow := statekey.WindowKey(nil, -1, nil)
 	now, last := int64(0), int64(0)
 	for restart := range 3 {
-		l, err := newLogged(loggedConfig{Spec: spec, Engine: e, Append: log.append})
-		must(t, err)
-		must(t, l.begin(log.end))
+		l := openOn(t, e, spec, &log)
 		if restart == 0 {
 			must(t, l.Put(statekey.WindowKey(nil, -1, []byte("once")), []byte("m"), 0))
 		}
@@ -30,13 +28,13 @@ func TestExpiredBeginningOfAChangelogCanBeDeleted(t *testing.T) {
 			must(t, l.DeleteBefore(statekey.WindowKey(nil, max(0, now-60_000), nil)))
 			log.commit(false)
 			must(t, l.Commit())
-			l.committedAt(log.end)
 			before := l.ExpiredBefore()
 			if before > 0 && before < last {
 				t.Fatalf("restart %d: %d after %d", restart, before, last)
 			}
 			last = max(last, before)
 		}
+		must(t, l.Checkpoint(time.UnixMilli(now)))
 		if kept := log.end - last; kept < 2*60 || kept > 2*70 {
 			t.Errorf("restart %d: %d of %d offsets are kept, want those of 60 to 70 s", restart, kept, log.end)
 		}

@@ -50,21 +50,21 @@ type Prefetcher interface {
 }
 
 // WantsPrefetch implements [Prefetcher].
-func (l *logged) WantsPrefetch() bool {
-	engine, canPrefetch := l.cfg.Engine.(Prefetcher)
-	hasPredictableKeys := l.cfg.Spec.Kind == state.KeyValue || len(l.windows.used) > 0
+func (s *Store) WantsPrefetch() bool {
+	engine, canPrefetch := s.engine.(Prefetcher)
+	hasPredictableKeys := s.spec.Kind == state.KeyValue || len(s.windows.used) > 0
 	return canPrefetch && hasPredictableKeys && engine.WantsPrefetch()
 }
 
 // Prefetch implements [Prefetcher], but takes the keys of records. Call it only if WantsPrefetch has returned true.
-func (l *logged) Prefetch(recordKeys [][]byte) {
-	engine := l.cfg.Engine.(Prefetcher)
-	if l.cfg.Spec.Kind == state.KeyValue {
+func (s *Store) Prefetch(recordKeys [][]byte) {
+	engine := s.engine.(Prefetcher)
+	if s.spec.Kind == state.KeyValue {
 		engine.Prefetch(recordKeys)
 		return
 	}
-	storeKeys := make([][]byte, 0, len(l.windows.used)*len(recordKeys))
-	for _, window := range l.windows.used {
+	storeKeys := make([][]byte, 0, len(s.windows.used)*len(recordKeys))
+	for _, window := range s.windows.used {
 		for _, key := range recordKeys {
 			storeKeys = append(storeKeys, statekey.WindowKey(nil, window.start, key))
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -56,10 +57,13 @@ const (
 	Diverged Reason = "from the beginning: the changelog no longer has the last record of the checkpoint"
 )
 
+// errForeignRecord means that a changelog contains a record that does not belong to the store.
+var errForeignRecord = errors.New("changelog: the topic has a record that does not belong to the store")
+
 // loadBytes is the batch size for loading restored rows into the engine.
 const loadBytes = 256 << 10
 
-// restorer replays a changelog into an engine. Fetch records from Next on and call Add until Done
+// restorer replays a changelog into an engine. Fetch records from r.next on and call Add until Done
 // returns true. Then call Finish. Not safe for concurrent use.
 type restorer struct {
 	spec   state.Spec
@@ -140,12 +144,6 @@ func whyNoMatch(saved, current state.LogID) Reason {
 func (r *restorer) outlastsTombstones(since, now int64) bool {
 	return r.asOf != 0 && r.retention.MayHaveExpired(time.Duration(now-since)*time.Millisecond)
 }
-
-// Reason returns where the restore began, and why.
-func (r *restorer) Reason() Reason { return r.reason }
-
-// Next returns the offset to fetch next.
-func (r *restorer) Next() int64 { return r.next }
 
 // Done reports whether all records before the end were added. Call Finish next.
 func (r *restorer) Done() bool { return r.next >= r.end }
@@ -233,7 +231,7 @@ func (r *restorer) load() error {
 	return nil
 }
 
-// Finish makes the restored state readable and durable, with a checkpoint at Next. More records may be added afterward.
+// Finish makes the restored state readable and durable, with a checkpoint at r.next. More records may be added afterward.
 func (r *restorer) Finish(ctx context.Context) error {
 	if err := r.load(); err != nil {
 		return err

@@ -5,10 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
 )
 
@@ -23,19 +24,35 @@ type Writer interface {
 // Store is a [plan.Store] backed by a changelog. Restore it and call [Store.WriteTo] before the first write. A Store
 // is not safe for concurrent use, except for the methods of [Committed].
 type Store struct {
-	*logged
-	writer   Writer
+	spec   state.Spec
+	engine state.Engine
+	writer Writer
+	closed bool
+
 	restorer *restorer // nil once restored, or if there is no changelog
 	reason   Reason
-	kept     int64 // the offset that Keep last checkpointed, or -1
-	position state.Position
+	kept     int64  // the offset that Keep last checkpointed, or -1
 	strays   Strays // set when the restore finishes
+
+	// Writes go to the changelog at once, and stay in the overlay until Commit.
+	overlay  overlay
 	written  uint64 // fingerprint of the last record since the last Commit or Abort, or 0
+	unlogged bool   // see Unlogged
+	key      []byte // scratch buffer for changelog keys
+	windows  recentWindows
+	expired  *expired // nil if rows do not expire or there is no changelog
+
+	position           state.Position // of the last commit
+	uncheckpointed     int64          // bytes committed since the last checkpoint
+	checkpointed       time.Time      // time of the last checkpoint, or of the first call of CheckpointDue
+	checkpointInterval time.Duration
 	// failed is set once a write to the engine has failed. The engine may have lost rows, so a checkpoint would lie.
 	failed bool
 	// applying is set before a commit reaches the engine, and applied afterward.
 	applied, applying atomic.Int64
 }
+
+var _ plan.Store = (*Store)(nil)
 
 // Committed is the part of a restored [Store] that other goroutines may use.
 type Committed interface {
@@ -62,27 +79,27 @@ func (s *Store) noteFailure(err error) error {
 //
 // For a store without a changelog, Open uses only bounds.Log, and clears the store if that ID has changed.
 func Open(ctx context.Context, backend state.Backend, task string, spec state.Spec, bounds Bounds, checkpointInterval time.Duration) (*Store, error) {
+	if err := spec.Validate(); err != nil {
+		return nil, err
+	}
 	engine, err := backend.Open(ctx, task, spec)
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{reason: FromCheckpoint, kept: -1, position: state.Position{Log: bounds.Log, LeaderEpoch: -1}}
-	cfg := loggedConfig{Spec: spec, Engine: engine, CheckpointInterval: checkpointInterval}
+	s := &Store{spec: spec, engine: engine, checkpointInterval: checkpointInterval, reason: FromCheckpoint, kept: -1}
+	s.position = state.Position{Log: bounds.Log, LeaderEpoch: -1}
+	s.key = []byte{} // nil would turn an empty key into a record without a key
 	if !spec.NoChangelog {
-		cfg.Append = func(key, value []byte, timestamp int64) error {
-			s.written = record.Fingerprint(timestamp, key, value)
-			return s.writer.Append(timestamp, key, value)
+		if spec.Kind.Expires() {
+			s.expired = newExpired(spec.Retention.Milliseconds())
 		}
 		s.restorer, err = newRestorer(spec, engine, bounds)
 		if err == nil {
-			s.reason = s.restorer.Reason()
+			s.reason = s.restorer.reason
 		}
 	} else if found, ok := engine.Position(); ok && !found.Log.Matches(bounds.Log) {
 		s.reason = whyNoMatch(found.Log, bounds.Log)
 		err = engine.Clear()
-	}
-	if err == nil {
-		s.logged, err = newLogged(cfg)
 	}
 	if err != nil {
 		_ = engine.Close() // nothing was written
@@ -90,6 +107,12 @@ func Open(ctx context.Context, backend state.Backend, task string, spec state.Sp
 	}
 	return s, nil
 }
+
+// Engine returns the underlying engine, which holds only committed state.
+func (s *Store) Engine() state.Engine { return s.engine }
+
+// Size returns the approximate size of the committed state in bytes.
+func (s *Store) Size() int64 { return s.engine.Size() }
 
 // WriteTo sets or replaces the writer of the changelog. A store without a changelog needs none.
 func (s *Store) WriteTo(w Writer) { s.writer = w }
@@ -115,10 +138,10 @@ func (s *Store) Last() state.RecordID {
 // StartOver clears a newly opened store and restarts its restore. Call it if the record identified by [Store.Last] is
 // missing from the changelog.
 func (s *Store) StartOver(bounds Bounds) error {
-	if err := s.Engine().Clear(); err != nil {
+	if err := s.engine.Clear(); err != nil {
 		return err
 	}
-	r, err := newRestorer(s.cfg.Spec, s.Engine(), bounds)
+	r, err := newRestorer(s.spec, s.engine, bounds)
 	if err == nil {
 		s.restorer = r
 		s.reason = Diverged
@@ -126,21 +149,15 @@ func (s *Store) StartOver(bounds Bounds) error {
 	return err
 }
 
-// Abort drops the writes since the last Commit.
-func (s *Store) Abort() {
-	s.written = 0
-	s.logged.Abort()
-}
-
 // Spec returns the specification with which the store was opened.
-func (s *Store) Spec() state.Spec { return s.cfg.Spec }
+func (s *Store) Spec() state.Spec { return s.spec }
 
 // Fingerprint identifies a restored store's latest changelog record, committed or not. It returns 0 if there is none.
 func (s *Store) Fingerprint() uint64 { return cmp.Or(s.written, s.position.Last.Fingerprint) }
 
 // PrepareScans lets the engine do in advance whatever would make its first scans slow.
 func (s *Store) PrepareScans() {
-	if engine, ok := s.Engine().(interface{ PrepareScans() }); ok {
+	if engine, ok := s.engine.(interface{ PrepareScans() }); ok {
 		engine.PrepareScans()
 	}
 }
@@ -179,9 +196,9 @@ func (s *Store) Restored(ctx context.Context) error {
 		return nil
 	}
 	if !s.restorer.Done() {
-		return fmt.Errorf("the restore of store %q has only reached offset %d", s.cfg.Spec.Name, s.restorer.next)
+		return fmt.Errorf("the restore of store %q has only reached offset %d", s.spec.Name, s.restorer.next)
 	}
-	if s.restorer.Reason() != FromCheckpoint || s.restorer.records > 0 { // otherwise the checkpoint is already up to date
+	if s.restorer.reason != FromCheckpoint || s.restorer.records > 0 { // otherwise the checkpoint is already up to date
 		if err := s.Keep(ctx); err != nil {
 			return err
 		}
@@ -192,7 +209,10 @@ func (s *Store) Restored(ctx context.Context) error {
 	s.restorer = nil
 	s.applying.Store(s.position.Offset)
 	s.applied.Store(s.position.Offset)
-	return s.begin(s.position.Offset)
+	if s.expired == nil {
+		return nil
+	}
+	return s.expired.begin(s, s.position.Offset)
 }
 
 // End returns the changelog offset after the last restored record or acknowledged write. It returns 0 for a store
@@ -209,7 +229,7 @@ func (s *Store) End() int64 {
 func (s *Store) Commit() error {
 	end := s.End()
 	s.applying.Store(end)
-	if err := s.logged.Commit(); err != nil {
+	if err := s.applyOverlay(); err != nil {
 		return s.noteFailure(err)
 	}
 	s.applied.Store(end)
@@ -219,15 +239,68 @@ func (s *Store) Commit() error {
 			s.position.Last = state.RecordID{Offset: s.position.Offset - 1, Fingerprint: s.written}
 			s.written = 0
 		}
-		s.committedAt(s.position.Offset)
+		if s.expired != nil {
+			s.expired.committed(end)
+		}
 	}
 	return nil
+}
+
+// spareBatches is shared by all stores. If each store had its own batch, it would keep the keys of its largest commit forever.
+var spareBatches = sync.Pool{New: func() any { return new(state.Batch) }}
+
+// applyOverlay moves the buffered writes into the engine.
+func (s *Store) applyOverlay() error {
+	if s.closed {
+		return state.ErrClosed
+	}
+	if !s.Dirty() {
+		return nil
+	}
+	batch := spareBatches.Get().(*state.Batch)
+	defer spareBatches.Put(batch)
+	defer batch.Reset()
+	s.overlay.appendTo(batch)
+	if err := s.engine.Apply(batch); err != nil {
+		return fmt.Errorf("changelog: store %q: apply a commit: %w", s.spec.Name, err)
+	}
+	s.uncheckpointed += int64(batch.Bytes()) + 1
+	s.overlay.reset()
+	return nil
+}
+
+// checkpointBytes is the number of committed bytes that triggers a checkpoint, and so limits how much a restart must
+// replay: 256 MiB take a few seconds. With a smaller value, a large store would write rows twice: once for the
+// checkpoint, and again soon after when it spills its write buffer.
+const checkpointBytes = 256 << 20
+
+// CheckpointDue reports whether it is time for a checkpoint. It returns false if nothing was
+// committed since the last one.
+func (s *Store) CheckpointDue(now time.Time) bool {
+	if s.checkpointed.IsZero() {
+		s.checkpointed = now
+	}
+	return s.uncheckpointed > 0 &&
+		(s.uncheckpointed >= checkpointBytes || now.Sub(s.checkpointed) >= s.checkpointInterval)
 }
 
 // Checkpoint makes the committed state durable. Call it directly after Commit.
 func (s *Store) Checkpoint(now time.Time) error {
 	s.position.AsOf = now.UnixMilli() // we are the only writer, so our offset is the changelog's current end
-	return s.noteFailure(s.checkpoint(s.position, now))
+	return s.noteFailure(s.checkpoint(now))
+}
+
+// checkpoint saves the engine with the position of the last commit.
+func (s *Store) checkpoint(now time.Time) error {
+	if s.closed {
+		return state.ErrClosed
+	}
+	if err := s.engine.Checkpoint(s.position); err != nil {
+		return fmt.Errorf("changelog: store %q: checkpoint at offset %d: %w", s.spec.Name, s.position.Offset, err)
+	}
+	s.uncheckpointed = 0
+	s.checkpointed = now
+	return nil
 }
 
 // Follow applies committed changelog records to a standby. Unlike [Store.Restore], it continues past the end offset
@@ -266,21 +339,25 @@ func (s *Store) Promote(bounds Bounds) bool {
 
 // Close drops uncommitted writes and closes the engine.
 func (s *Store) Close() error {
-	if s.closed || s.failed {
-		return s.logged.Close()
+	if s.closed {
+		return state.ErrClosed
 	}
-	return errors.Join(s.checkpointBeforeClose(), s.logged.Close())
+	err := s.checkpointBeforeClose()
+	s.closed = true
+	s.overlay.reset()
+	return errors.Join(err, s.engine.Close())
 }
 
 // checkpointBeforeClose saves an unfinished restore's progress. It also saves an event store's committed events, because
 // the store may be closing over the loss of its changelog. Other stores can restore what their last checkpoint lacks.
 func (s *Store) checkpointBeforeClose() error {
-	hasEvents := s.cfg.Spec.Kind == state.Events
+	hasEvents := s.spec.Kind == state.Events
 	// Before its first record, a restore may still lack inherited events, see Inherit.
 	hasProgress := s.restorer != nil && s.restorer.hasAdded
 	switch {
+	case s.failed:
 	case hasEvents && s.uncheckpointed > 0:
-		return s.checkpoint(s.position, s.checkpointed)
+		return s.checkpoint(s.checkpointed)
 	case hasEvents && hasProgress:
 		return s.Keep(context.Background())
 	case hasProgress:

@@ -58,8 +58,8 @@ var runtimeMutants = []mutant{
 		caughtBy: test{pkg: "internal/state/changelog", name: "TestStoreEqualsItsChangelog"},
 		edits: []edit{{
 			file: "internal/state/changelog/store.go",
-			old:  "s.committedAt(s.position.Offset)",
-			new:  "if $bug { s.position.Offset++ }; $old",
+			old:  "s.written = 0\n\t\t}",
+			new:  "$old; if $bug { s.position.Offset++ }",
 		}},
 	},
 	{
@@ -67,9 +67,9 @@ var runtimeMutants = []mutant{
 		bug:      "A store applies what an aborted transaction wrote.",
 		caughtBy: test{pkg: "internal/state/changelog", name: "TestCrashAtEachStepRestoresWhatWasCommitted", flag: "-rapid.nofailfile"},
 		edits: []edit{{
-			file: "internal/state/changelog/logged.go",
-			old:  "l.unlogged = false\n\tl.overlay.reset()",
-			new:  "l.unlogged = false; if !$bug { l.overlay.reset() }",
+			file: "internal/state/changelog/rows.go",
+			old:  "s.unlogged = false\n\ts.overlay.reset()",
+			new:  "s.unlogged = false; if !$bug { s.overlay.reset() }",
 		}},
 	},
 	{
