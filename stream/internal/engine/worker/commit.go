@@ -104,11 +104,7 @@ func (w *Worker) commit(ctx context.Context) error {
 // prepareToStop makes the next commit record which windows have closed. If the windows were empty, tasks would
 // otherwise put that off for a few seconds.
 func (w *Worker) prepareToStop() {
-	for _, t := range w.tasks {
-		if t.Running() {
-			t.Operators.PublishClosedWindows()
-		}
-	}
+	w.eachRunning(func(t *Task) { t.Operators.PublishClosedWindows() })
 }
 
 // flush flushes a task's caches. If downstream operators make the flush slow, it lowers the limit on cached results,

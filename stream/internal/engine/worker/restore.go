@@ -104,11 +104,11 @@ func (t *Task) restore() (worked bool, err error) {
 		}
 		return r.done()
 	})
-	if len(t.restores) > 0 || !t.background(t.finishRestore) {
+	if len(t.restores) > 0 {
 		return worked, nil
 	}
-	if t.found.err != nil {
-		return true, fmt.Errorf("task %s: %w", t.ID, t.found.err)
+	if finished, err := t.saveStores((*changelog.Store).Restored); !finished || err != nil {
+		return worked || finished, err
 	}
 	for i, s := range t.Stores {
 		strays := s.TakeStrays()
@@ -129,11 +129,8 @@ func (t *Task) restore() (worked bool, err error) {
 
 // checkpointRestore saves the progress of all of the task's stores in the background, so that a crash doesn't undo it.
 func (t *Task) checkpointRestore() (worked bool, err error) {
-	if !t.background(t.keepStores) {
-		return false, nil
-	}
-	if t.found.err != nil {
-		return true, fmt.Errorf("task %s: %w", t.ID, t.found.err)
+	if finished, err := t.saveStores((*changelog.Store).Keep); !finished || err != nil {
+		return finished, err
 	}
 	for _, r := range t.restores {
 		r.checkpointed = t.worker.now
@@ -142,24 +139,21 @@ func (t *Task) checkpointRestore() (worked bool, err error) {
 	return true, nil
 }
 
-func (t *Task) keepStores(ctx context.Context) error {
-	for _, s := range t.Stores {
-		if err := s.Keep(ctx); err != nil {
-			return err
+// saveStores calls save for each store in the background, and reports whether that has finished. Writing restored
+// stores to disk can take minutes. Closing the task cancels it, so that the worker's other tasks aren't blocked.
+func (t *Task) saveStores(save func(*changelog.Store, context.Context) error) (finished bool, err error) {
+	finished = t.background(func(ctx context.Context) error {
+		for _, s := range t.Stores {
+			if err := save(s, ctx); err != nil {
+				return fmt.Errorf("task %s: %w", t.ID, err)
+			}
 		}
+		return nil
+	})
+	if !finished {
+		return false, nil
 	}
-	return nil
-}
-
-// finishRestore writes the restored stores to disk, which can take minutes. Closing the task cancels it, so that the
-// worker's other tasks aren't blocked.
-func (t *Task) finishRestore(ctx context.Context) error {
-	for _, s := range t.Stores {
-		if err := s.Restored(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
+	return true, t.found.err
 }
 
 // report reports the progress of a restore.
