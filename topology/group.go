@@ -25,19 +25,17 @@ func (s flow) regroup(n graph.Node, o *options) (*operator, flow) {
 	if o.partitions < 0 {
 		s.t.mistake(n.Name, "Partitions is %d: it must be at least 1", o.partitions)
 	}
-	policy := s.t.policyOf(n.Name, o)
 	n.Durable = true
-	n.Inputs = []int{s.node}
 	n.Partitions = o.partitions
-	n.DeadLetter = policy.DeadLetter
-	s.t.setFormerName(&n, o.formerly)
-	s.t.setVersion(&n, o)
+	op := s.reader(n, o)
+	s.t.setFormerName(&op.node, o.formerly)
+	s.t.setVersion(&op.node, o)
 	s = s.stored(n.Name, o)
-	n.Types = s.types()
+	op.node.Types = s.types()
 	if !n.ChangesKey() {
 		s.t.checkWindowsFit(n.Name, s.node, s.key)
 	}
-	return &operator{s.t, n, policy}, s
+	return op, s
 }
 
 // addRegroup adds an operator created by [flow.regroup] to the topology, and returns its output.

@@ -186,6 +186,14 @@ func (s *flow) pure(kind graph.Kind, keys prop.Keys, emits prop.Emits, given boo
 	return s.stateless(pureStep(kind, keys, emits), given, opts)
 }
 
+// reader returns an operator that reads s, with the error policy that applies to it. n must have its name.
+func (s flow) reader(n graph.Node, o *options) *operator {
+	policy := s.t.policyOf(n.Name, o)
+	n.Inputs = []int{s.node}
+	n.DeadLetter = policy.DeadLetter
+	return &operator{s.t, n, policy}
+}
+
 // withoutStore returns an operator that reads s and has no store of its own. The caller must apply or reject
 // [AnyOrder].
 func (s flow) withoutStore(n graph.Node, given bool, o *options) *operator {
@@ -193,19 +201,15 @@ func (s flow) withoutStore(n graph.Node, given bool, o *options) *operator {
 	n.Named = o.name != ""
 	s.t.setVersion(&n, o)
 	s.t.needs(given, n.Name, n.Kind)
-	policy := s.t.policyOf(n.Name, o)
-	n.Inputs = []int{s.node}
-	n.DeadLetter = policy.DeadLetter
-	return &operator{s.t, n, policy}
+	return s.reader(n, o)
 }
 
 // stateful returns an operator that reads s and owns a store. The caller sets n's name, kind, properties and row
 // description.
 func (s flow) stateful(n graph.Node, o *options, store state.Spec) *operator {
-	policy := s.t.policyOf(n.Name, o)
-	n.Inputs = []int{s.node}
-	n.DeadLetter = policy.DeadLetter
-	return &operator{s.t, s.t.withStore(n, o, store), policy}
+	op := s.reader(n, o)
+	op.node = s.t.withStore(op.node, o, store)
+	return op
 }
 
 // withStore attaches a store to n, names it after n, and applies the store options.

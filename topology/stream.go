@@ -32,12 +32,9 @@ func (s flow) sink(topic string, opts []Option) *operator {
 	o := collect(opts)
 	name := o.nameOr(s.t, s.name()+".to."+topic)
 	s.t.refuseAnyOrder(name, o)
-	policy := s.t.policyOf(name, o)
-	n := graph.Node{Name: name, Kind: graph.Sink, Properties: prop.Pure(prop.Sink, prop.SameKeys, prop.OneEach), Topic: topic}
-	n.Inputs = []int{s.node}
-	n.DeadLetter = policy.DeadLetter
-	s.t.setVersion(&n, o)
-	return &operator{s.t, n, policy}
+	op := s.reader(graph.Node{Name: name, Kind: graph.Sink, Properties: prop.Pure(prop.Sink, prop.SameKeys, prop.OneEach), Topic: topic}, o)
+	s.t.setVersion(&op.node, o)
+	return op
 }
 
 var (
