@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/reflection"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -206,11 +207,8 @@ func (out *Output[K, V]) decode(partition int32, raw *plan.Record) []Record[K, V
 // encode serializes a key or value. It returns nil, meaning null, if v is nil.
 func encode[T any](d *Driver, s topology.Serde[T], v T) []byte {
 	d.t.Helper()
-	switch r := reflect.ValueOf(&v).Elem(); r.Kind() {
-	case reflect.Pointer, reflect.Interface, reflect.Slice, reflect.Map:
-		if r.IsNil() {
-			return nil
-		}
+	if r := reflect.ValueOf(&v).Elem(); reflection.HoldsNull(r.Kind()) && r.IsNil() {
+		return nil
 	}
 	encoded, err := s.Append([]byte{}, v)
 	if err != nil {
