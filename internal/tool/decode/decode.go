@@ -108,6 +108,8 @@ func decodeWrapped(name, inner string, b []byte, limit int) (v Value, ok bool) {
 		if version == 1 {
 			inner = "" // guess the format, since other versions may use a different serde
 		}
+	case name == "windowed" && n >= 8 && int64At(b[n-8:]) == -1, name == "session" && n >= 16 && int64At(b[n-16:]) == -1:
+		return Value{Format: "string", Note: "the operator's own row, not a window"}, true
 	case name == "windowed" && n >= 8:
 		b, note = b[:n-8], "window from "+exactTimeText(int64At(b[n-8:]))
 		if i := strings.LastIndexByte(inner, ','); i >= 0 {

@@ -11,6 +11,7 @@ import (
 func TestDecodeBytes(t *testing.T) {
 	const at, shown = "\x00\x00\x01\x8b\xcf\xe5\x68\x00", "2023-11-14T22:13:20Z"
 	const seven = "\x00\x00\x00\x00\x00\x00\x00\x07"
+	const noTime = "\xff\xff\xff\xff\xff\xff\xff\xff"
 	for _, c := range []struct{ format, bytes, want string }{
 		{"", "", "string||"},
 		{"migrated(json(T))", "\xffleat-v\xff\x02[1]", "json|[1]|version 2 of the type"},
@@ -28,6 +29,8 @@ func TestDecodeBytes(t *testing.T) {
 		{"windowed(int64,1m0s)", seven + at, "int64|7|window from " + shown + " for 1m0s"},
 		{"session(string)", "web" + at + seven, "string|web|session from 1970-01-01T00:00:00.007Z to " + shown},
 		{"windowed(int64)", seven + at, "int64|7|window from " + shown},
+		{"windowed(int64,1m0s)", noTime, "string||the operator's own row, not a window"},
+		{"session(string)", noTime + noTime, "string||the operator's own row, not a window"},
 		{"row(int64)", at + seven, "int64|7|as of " + shown},
 		{"versioned(string)", string(statekey.VersionKey(nil, []byte("k"), 1700000000000)), "string|k|version from " + shown},
 		{"version(json(main.T))", "\x013", "json|3|"},
