@@ -36,7 +36,7 @@ func TestHelpShowsTheFlagsThatApply(t *testing.T) {
 		var out strings.Builder
 		p := New("job", top)
 		p.Args = []string{argument}
-		p.Stderr = &out
+		p.Stdout = &out
 		if err := p.Run(t.Context()); !errors.Is(err, flag.ErrHelp) {
 			t.Fatal(err)
 		}

@@ -64,7 +64,7 @@ func ParseFlags() {
 // parseCommandLine sets commandLine, or exits the process.
 func parseCommandLine(planForHelp func() *plan.Physical) {
 	name := filepath.Base(os.Args[0])
-	o, err := parse(name, os.Args[1:], os.Stderr, defaultConsole, planForHelp)
+	o, err := parse(name, os.Args[1:], os.Stdout, defaultConsole, planForHelp)
 	if err != nil {
 		exit(fmt.Errorf("%s: %w", name, err))
 	}
@@ -73,7 +73,7 @@ func parseCommandLine(planForHelp func() *plan.Physical) {
 
 // parse parses a command line, accepting both this package's flags and those registered with package flag. console is
 // the default for --console. planForHelp is called only for --help, and returns nil if the topology is unknown.
-func parse(name string, arguments []string, stderr io.Writer, console string, planForHelp func() *plan.Physical) (*options, error) {
+func parse(name string, arguments []string, stdout io.Writer, console string, planForHelp func() *plan.Physical) (*options, error) {
 	o := &options{given: map[string]bool{}}
 	f := flag.NewFlagSet(name, flag.ContinueOnError)
 	f.SetOutput(io.Discard) // otherwise package flag prints the error too, followed by the full usage text
@@ -92,7 +92,7 @@ func parse(name string, arguments []string, stderr io.Writer, console string, pl
 		return nil, errors.Join(taken...)
 	}
 	if err := f.Parse(arguments); errors.Is(err, flag.ErrHelp) {
-		help{flags: f, plan: planForHelp(), all: slices.Contains(arguments, "--help=all")}.print(stderr)
+		help{flags: f, plan: planForHelp(), all: slices.Contains(arguments, "--help=all")}.print(stdout)
 		return nil, err
 	} else if err != nil {
 		return nil, fmt.Errorf("%w: --help lists the options", err)

@@ -250,7 +250,7 @@ func (p *Program) parseArgs() (*options, error) {
 	if p.Console {
 		console = defaultConsole
 	}
-	return parse(p.name, p.Args, p.Stderr, console, p.planForHelp)
+	return parse(p.name, p.Args, p.Stdout, console, p.planForHelp)
 }
 
 // planForHelp returns the program's plan, or nil if the topology has mistakes. Those are reported when the program runs.
