@@ -157,7 +157,7 @@ func (w *web) forward(out http.ResponseWriter, request *http.Request, conn query
 			if request.Context().Err() == nil {
 				w.seldom.Warn().Err(err).Msg("a process of the version that has taken over didn't answer a forwarded request")
 			}
-			out.WriteHeader(http.StatusBadGateway)
+			askToRetry(out, request, http.StatusBadGateway, "the version that has taken over didn't answer")
 		},
 		ErrorLog: w.server.ErrorLog,
 	}

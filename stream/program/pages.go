@@ -94,7 +94,7 @@ func (r *Running) readiness() error {
 func (r *Running) servePage(w http.ResponseWriter, request *http.Request) {
 	if !r.pending.complete() {
 		if _, pattern := r.Mux.Handler(request); pattern == "" {
-			http.Error(w, "the program is starting, and does not have this page yet", http.StatusServiceUnavailable)
+			askToRetry(w, request, http.StatusServiceUnavailable, "the program is starting, and does not have this page yet")
 			return
 		}
 	}

@@ -132,6 +132,10 @@ func TestNoPageIsMissingDuringTheStart(t *testing.T) {
 			t.Errorf("before the pages are added, %s answers %d %s", path, status, body)
 		}
 	}
+	// A browser's EventSource would never retry after a 503.
+	if got := (&voteCounter{probed: p}).call(t.Context(), "GET", "/orders", "", "Accept", "text/event-stream"); !strings.Contains(got, "event: failure") {
+		t.Errorf("before the pages are added, an event stream gets %q", got)
+	}
 	close(connected)
 	await.True(t, "the program is ready", func() bool { return p.is("/readyz") })
 	if status, _ := p.get("/other"); status != http.StatusNotFound || !p.is("/orders") {

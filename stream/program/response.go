@@ -5,11 +5,24 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
+
+	"github.com/leatlog/leat/stream/internal/sse"
 )
 
 // eventStream is the media type of server-sent events.
 const eventStream = "text/event-stream"
+
+// askToRetry responds with an error that will soon pass. A browser's EventSource gives up after any status but 200, and
+// reconnects after a stream that ends, so it gets such a stream.
+func askToRetry(out http.ResponseWriter, request *http.Request, status int, reason string) {
+	if request.Header.Get("Accept") != eventStream {
+		http.Error(out, reason, status)
+		return
+	}
+	sse.Serve(request.Context(), out, slices.Values([]string{sse.Failure(reason)}))
+}
 
 // watchedResponse notices if its handler turns it into a stream: server-sent events, or a WebSocket. A stream doesn't end
 // by itself, so a stopping program cancels the handler's context, and waits only briefly for the handler to return.

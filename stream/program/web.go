@@ -111,7 +111,7 @@ func (w *web) route(out *watchedResponse, request *http.Request) {
 	} else if request.URL.Path == "/livez" {
 		fmt.Fprintln(out, "ok")
 	} else {
-		http.Error(out, "the program is starting", http.StatusServiceUnavailable)
+		askToRetry(out, request, http.StatusServiceUnavailable, "the program is starting")
 	}
 }
 
