@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan/bridge"
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
@@ -30,8 +29,9 @@ var (
 	// owner has no query port. The error wraps a [*report.NotOwnerError].
 	ErrNotOwner = report.ErrNotOwner
 	// ErrSuperseded is returned during a rolling deploy if a newer version has taken over, and this program can't read that
-	// version's store. Respond with status 503, so that the client tries another process. Package program avoids this error
-	// by forwarding requests to the newer version.
+	// version's store. That includes a filtered or mapped table whose store was rebuilt or rescaled, and [InPartition] after
+	// a rescale. Respond with status 503, so that the client tries another process. Package program avoids this error by
+	// forwarding requests to the newer version.
 	ErrSuperseded = query.ErrSuperseded
 	// ErrStale is returned, along with the context's error, if the store didn't catch up to [MaxStaleness] in time.
 	ErrStale error = query.ErrStale
@@ -261,14 +261,13 @@ func (v *storeView[K, V]) ranging(ctx context.Context, opts []QueryOption, rows 
 
 // request returns a request addressed to the key's partition, with From set to the encoded key.
 func (v *storeView[K, V]) request(ctx context.Context, key K, opts []QueryOption) (*query.Service, query.Request, error) {
-	q, req, partitions, err := v.prepare(ctx, opts, func() (query.Request, error) {
+	q, req, err := v.prepare(ctx, opts, func() (query.Request, error) {
 		stored, err := v.rows.AppendKey([]byte{}, key)
 		return query.Request{From: stored, LatestStart: math.MaxInt64, OneKey: true, Key: query.KeyPart(v.rows.Kind(), stored)}, err
 	})
 	if err != nil {
 		return nil, req, err
 	}
-	req.Task.Partition = partitions[0]
 	req.OneKey = v.rows.Kind() == state.Window // the window may have to be merged from time slices, so select them by key
 	return q, req, nil
 }
@@ -280,7 +279,7 @@ func (v *storeView[K, V]) get(ctx context.Context, key K, opts []QueryOption) (e
 	}
 	req.To = append(slices.Clip(req.From), 0)
 	req.Limit = 1
-	for r, err := range q.Rows(ctx, req, []int32{req.Task.Partition}) {
+	for r, err := range q.Rows(ctx, req) {
 		if err != nil {
 			return e, false, err
 		}
@@ -298,11 +297,11 @@ func (v *storeView[K, V]) entry(r query.Row) (e Entry[K, V], found bool, err err
 
 // scan yields the rows of one or all partitions in order.
 func (v *storeView[K, V]) scan(ctx context.Context, opts []QueryOption, rows selection, yield func(Entry[K, V], error) bool) error {
-	q, req, partitions, err := v.prepare(ctx, opts, rows)
+	q, req, err := v.prepare(ctx, opts, rows)
 	if err != nil {
 		return err
 	}
-	for r, err := range q.Rows(ctx, req, partitions) {
+	for r, err := range q.Rows(ctx, req) {
 		if err != nil {
 			return err
 		}
@@ -314,23 +313,23 @@ func (v *storeView[K, V]) scan(ctx context.Context, opts []QueryOption, rows sel
 	return nil
 }
 
-// prepare waits until the App has connected. It returns the request for a range, and the partitions to send it to.
-func (v *storeView[K, V]) prepare(ctx context.Context, opts []QueryOption, rows selection) (q *query.Service, req query.Request, partitions []int32, err error) {
+// prepare waits until the App has connected, and returns the request for a range.
+func (v *storeView[K, V]) prepare(ctx context.Context, opts []QueryOption, rows selection) (q *query.Service, req query.Request, err error) {
 	if v.err != nil {
-		return nil, req, nil, v.err
+		return nil, req, v.err
 	}
 	req, err = rows()
 	if err != nil {
-		return nil, req, nil, err
+		return nil, req, err
 	}
 	running, err := v.app.awaitProcess(ctx)
 	if err != nil {
-		return nil, req, nil, err
+		return nil, req, err
 	}
-	q = running.queries
 	o := queryOptionsOf(opts)
 	req.Include(o.after)
 	req.Store = v.rows.Store()
+	req.IsDerived = v.rows.Derived()
 	req.Task.SubTopology = v.sub
 	req.Reverse = o.reverse
 	req.MaxStaleness = o.staleness
@@ -338,13 +337,11 @@ func (v *storeView[K, V]) prepare(ctx context.Context, opts []QueryOption, rows 
 	req.Limit = query.PageRows
 	switch {
 	case o.partition >= 0:
-		partitions = []int32{o.partition}
+		req.Task.Partition = o.partition
 	case req.OneKey:
-		partitions = []int32{client.PartitionOf(req.Key, q.Partitions(v.sub))}
+		req.Route = query.ByKey
 	default:
-		for p := range q.Partitions(v.sub) {
-			partitions = append(partitions, p)
-		}
+		req.Route = query.ToAll
 	}
-	return q, req, partitions, nil
+	return running.queries, req, nil
 }

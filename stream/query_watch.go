@@ -56,16 +56,18 @@ func (v *View[K, V]) Watch(ctx context.Context, key K, opts ...QueryOption) iter
 // WatchAll yields a [ChangeReset], a [ChangePut] for each current row and a [ChangeSynced]. It then yields the table's
 // committed changes until ctx is done. To send them to a browser, see [App.ServeChanges].
 //
-// You always receive a key's latest value, and never an older value after a newer one. If a key changes faster than you
-// read, you skip the values in between. Changes of different keys may arrive in any order, even within a transaction.
+// You receive the latest value of each row that still exists, and never an older value after a newer one. If a key
+// changes faster than you read, you skip the values in between. Changes of different keys may arrive in any order, even
+// within a transaction.
 //
-// A watch works in any process, and continues through failovers and deploys. If it can't continue, it yields another
-// reset and the rows again. That happens if a deploy has rebuilt the store, or if more than 16 MiB of changes are waiting
-// for you. The app never waits for a watch, and all of a process's watches of a store share one changelog reader.
+// A watch works in any process, and continues through failovers. It yields another reset and the rows again if a deploy
+// has rebuilt or rescaled the store, or if more than 16 MiB of changed rows are waiting for you. That memory isn't part of
+// Config.MemoryBytes. The app never waits for a watch, and all of a process's watches of a store share one changelog reader.
 //
 // The options select the partition and apply to the query for the current rows. Like any query, a watch waits out
-// temporary conditions. An error, such as [ErrNotRunning] or [ErrSuperseded], ends the watch. The end of ctx isn't
-// reported as an error. You may retain the yielded keys and values.
+// temporary conditions. An error ends the watch: [ErrNotRunning] when the App stops, or [ErrSuperseded] when a deploy has
+// replaced this program, and its queries of the table would fail. The end of ctx isn't reported as an error.
+// You may retain the yielded keys and values.
 func (v *View[K, V]) WatchAll(ctx context.Context, opts ...QueryOption) iter.Seq2[Change[K, V], error] {
 	return v.watching(ctx, opts, func() (query.Request, error) { return query.Request{}, nil })
 }
@@ -78,7 +80,7 @@ func (v *WindowView[K, V]) Watch(ctx context.Context, key K, from time.Time, opt
 // WatchAll is like [View.WatchAll], for the windows that start at or after from, or the sessions that end at or after
 // from. Pass the zero time for all of them. A [ChangeExpire] reports the windows whose retention has passed.
 //
-// If the store holds time slices (see [topology.Merger]), the process queries a watched key's slices after each change.
+// If the store holds time slices (see [topology.Merger]), each watch queries a key's slices after they have changed.
 func (v *WindowView[K, V]) WatchAll(ctx context.Context, from time.Time, opts ...QueryOption) iter.Seq2[Change[topology.WindowedKey[K], V], error] {
 	return v.watching(ctx, opts, func() (query.Request, error) { return v.span(from, endOfTime), nil })
 }
@@ -89,9 +91,9 @@ var endOfTime = time.UnixMilli(math.MaxInt64 - 1)
 // watching returns an iterator over some rows and their changes. An error ends the watch.
 func (v *storeView[K, V]) watching(ctx context.Context, opts []QueryOption, rows selection) iter.Seq2[Change[K, V], error] {
 	return func(yield func(Change[K, V], error) bool) {
-		q, req, partitions, err := v.prepare(ctx, opts, rows)
+		q, req, err := v.prepare(ctx, opts, rows)
 		if err == nil {
-			err = q.Watch(ctx, req, partitions, v.decodingChanges(yield))
+			err = q.Watch(ctx, req, v.decodingChanges(yield))
 		}
 		if err != errEnough && ctx.Err() == nil {
 			yield(Change[K, V]{}, err)
@@ -138,13 +140,17 @@ func (v *storeView[K, V]) decodingChanges(yield func(Change[K, V], error) bool) 
 //	data: {"key":"latte","value":3,"time":"2026-05-04T09:30:00Z","partition":2}
 //
 // The object has only the fields that the kind sets. If the watch fails, the error is logged, and the stream ends with
-// an event named "failure". The stream also ends when the server shuts down, or if the client doesn't read for 30
-// seconds. A browser then reconnects, and its new stream begins with a reset.
+// an event named "failure". The stream also ends when the server shuts down, when a deploy supersedes this process, or if
+// the client doesn't read for 30 seconds. A browser then reconnects, and its new stream begins with a reset.
 //
 // ServeChanges performs no access control, so check the request before you call it.
 func (a *App) ServeChanges[K, V any](w http.ResponseWriter, r *http.Request, changes iter.Seq2[Change[K, V], error]) {
 	ctx, cancel := a.shutdowns.Limit(r.Context(), 0)
 	defer cancel()
+	if q := a.queries(); q != nil && !q.IsSuperseded() { // the new version's handler may serve something else
+		ctx, cancel = q.UntilSuperseded(ctx)
+		defer cancel()
+	}
 	sse.Serve(ctx, w, func(send func(string) bool) {
 		for c, err := range changes {
 			data, encodeErr := json.Marshal(c.fields())

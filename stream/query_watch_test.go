@@ -6,17 +6,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"maps"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -147,22 +150,23 @@ func valuesOf[K comparable, V any](rows iter.Seq2[stream.Entry[K, V], error]) (m
 // watchedTable is an app with one table.
 type watchedTable struct {
 	*cluster
-	in    string
-	table *topology.Table[string, string]
-	plan  *topology.Plan
-	app   *running
+	in      string
+	table   *topology.Table[string, string]
+	plan    *topology.Plan
+	app     *running
+	metrics *prometheus.Registry
 }
 
 type textRows = map[string]string
 
 func newWatchedTable(t *testing.T, partitions int32, options ...topology.TableOption) *watchedTable {
 	t.Parallel()
-	w := &watchedTable{cluster: newCluster(t)}
+	w := &watchedTable{cluster: newCluster(t), metrics: prometheus.NewRegistry()}
 	w.in = w.topic("in", partitions)
 	top := topology.New()
 	w.table = top.From(textTopic(w.in)).ToTable("table", options...)
 	w.plan = build(t, top)
-	w.app = w.start(w.plan, nil)
+	w.app = w.start(w.plan, func(cfg *stream.Config) { cfg.Metrics = w.metrics })
 	return w
 }
 
@@ -318,6 +322,32 @@ func TestWatchResetsForASlowReader(t *testing.T) {
 	release()
 	stalled.reach(t, want)
 	stalled.expectResets(t, 2)
+	if n := sums(t, w.metrics)["leat_stream_watch_resets_total"]; n != 1 {
+		t.Errorf("the metric counts %v resets, want 1", n)
+	}
+}
+
+// Only a row's last change waits for a reader, so a few busy rows never cause a reset.
+func TestWatchKeepsOnlyTheLastChange(t *testing.T) {
+	w := newWatchedTable(t, 1)
+	view := w.app.Table(w.table)
+	next, stop := iter.Pull2(view.WatchAll(t.Context()))
+	defer stop()
+	for _, want := range []stream.ChangeKind{stream.ChangeReset, stream.ChangeSynced} {
+		if c, err, _ := next(); c.Kind != want {
+			t.Fatalf("got %v (%v), want %v", c.Kind, err, want)
+		}
+	}
+	reading := mirrorOf(t, view.WatchAll(t.Context()), nil)
+	var last string
+	for i := range 24 {
+		last = fmt.Sprint(i, strings.Repeat("x", 800<<10))
+		w.produce(w.in, row("a", last, 1))
+		reading.reach(t, textRows{"a": last})
+	}
+	if c, err, _ := next(); c.Value != last {
+		t.Errorf("got a %v of %.5q (%v), want the last value", c.Kind, c.Value, err)
+	}
 }
 
 func TestWatchFollowsWindows(t *testing.T) {
@@ -415,6 +445,116 @@ func TestWatchFollowsARescale(t *testing.T) {
 	all.reach(t, want)
 	write("2")
 	all.reach(t, want)
+}
+
+// summing is a process that adds a number to a key's total for each record.
+type summing struct {
+	*running
+	totals, even *stream.View[string, int]
+}
+
+// startSumming starts a process whose version is also the number that it adds. rescale is 0 or a partition count.
+func startSumming(c *cluster, in string, version int, rescale int32) summing {
+	top := topology.New()
+	add := func(total int, _ string) int { return total + version }
+	totals := top.From(textTopic(in)).GroupBy("by-value", strings.ToLower).Aggregate("totals", add, topology.Version(version))
+	even := totals.Filter(func(total int) bool { return total/version%2 == 0 })
+	app := c.start(build(c.t, top), func(cfg *stream.Config) {
+		listening(cfg)
+		cfg.Workers = 1
+		cfg.Rescale = rescale
+	})
+	return summing{app, app.Table(totals), app.Table(even)}
+}
+
+// The old filter would take the rebuilt total of 2 for two records, and show a row that neither version has.
+func TestSupersededProcessDoesNotFilterRebuiltRows(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	in := c.topic("in", 1)
+	c.produce(in, row("", "a", 1))
+	old := startSumming(c, in, 1, 0)
+	totals := mirrorOf(t, old.totals.WatchAll(t.Context()), nil)
+	totals.reach(t, map[string]int{"a": 1})
+	even := mirrorOf(t, old.even.WatchAll(t.Context()), nil)
+	even.reach(t, map[string]int{})
+	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		old.ServeChanges(out, r, old.totals.WatchAll(r.Context()))
+	}))
+	defer server.Close()
+	events := must((&http.Client{Timeout: 2 * await.Timeout}).Get(server.URL))(t)
+	defer events.Body.Close()
+
+	startSumming(c, in, 2, 0)
+	startSumming(c, in, 2, 0) // the new version takes over once it has more processes
+	totals.reach(t, map[string]int{"a": 2})
+	if n, found, err := old.even.Get(t.Context(), "a"); !errors.Is(err, stream.ErrSuperseded) {
+		t.Fatalf("the old filter has returned %d, %t, %v", n, found, err)
+	}
+	await.True(t, "the filtered watch ends", func() bool { return errors.Is(even.now().err, stream.ErrSuperseded) })
+	if rows := even.now().values; len(rows) > 0 {
+		t.Errorf("the filtered watch has yielded %v", rows)
+	}
+	if _, err := io.Copy(io.Discard, events.Body); err != nil {
+		t.Errorf("the event stream didn't end at the cutover: %v", err)
+	}
+}
+
+func TestQueriesContinueThroughALiveRescale(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	in := c.topic("in", 1)
+	want := map[string]int{}
+	const keys = 300 // more than a page
+	write := func() {
+		var records []plan.Record
+		for key := range keys {
+			want[fmt.Sprint(key)]++
+			records = append(records, row("", fmt.Sprint(key), 1))
+		}
+		c.produce(in, records...)
+	}
+	old := startSumming(c, in, 1, 0)
+	await.True(t, "the process has its tasks", func() bool { return len(old.Health().Tasks) > 0 })
+	next := startSumming(c, in, 1, 4)
+	watches := []*mirror[string, int]{mirrorOf(t, old.totals.WatchAll(t.Context()), nil), mirrorOf(t, next.totals.WatchAll(t.Context()), nil)}
+	ctx, cancel := context.WithTimeout(t.Context(), 4*await.Timeout)
+	defer cancel()
+	expectEqual := func() {
+		t.Helper()
+		write()
+		for _, w := range watches {
+			w.reach(t, want)
+		}
+		for _, p := range []summing{old, next} {
+			await.True(t, "a range has all rows", func() bool { return maps.Equal(must(valuesOf(p.totals.All(ctx)))(t), want) })
+			for _, key := range strings.Fields("0 1 2 3 4 5 6 7") {
+				if n, _, err := p.totals.Get(ctx, key); n != want[key] || err != nil {
+					t.Errorf("key %s has %d (%v), want %d", key, n, err, want[key])
+				}
+			}
+		}
+	}
+	expectEqual()
+
+	var read []string
+	for e, err := range old.totals.All(ctx) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(read) == 0 {
+			startSumming(c, in, 1, 4)
+			await.True(t, "the cutover has happened", sealed.Open(old.App).Queries().IsSuperseded)
+		}
+		read = append(read, e.Key)
+	}
+	if !slices.Equal(read, slices.Sorted(maps.Keys(want))) {
+		t.Errorf("the range across the cutover has yielded %v", read)
+	}
+	expectEqual()
+	if _, _, err := old.totals.Get(ctx, "0", stream.InPartition(1)); !errors.Is(err, stream.ErrSuperseded) {
+		t.Errorf("a query of a previous partition has returned %v", err)
+	}
 }
 
 func TestServeChanges(t *testing.T) {

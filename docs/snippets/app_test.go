@@ -2,6 +2,7 @@ package snippets
 
 import (
 	"context"
+	"errors"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -60,6 +61,9 @@ func lastHour(ctx context.Context, app *stream.App, minutes *topology.WindowedTa
 
 func printTotals(ctx context.Context, app *stream.App, totals *topology.Table[string, int]) error {
 	for change, err := range app.Table(totals).WatchAll(ctx) {
+		if errors.Is(err, stream.ErrSuperseded) {
+			return nil // a deploy has replaced this process, and the new version has its own watch
+		}
 		if err != nil {
 			return err
 		}

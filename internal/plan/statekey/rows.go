@@ -27,6 +27,7 @@ type Rows[K, V any] struct {
 	decode func(key K, stored []byte) (V, bool, error)
 	// encoded is set if keys and values are returned as raw store bytes, without parsing a timestamp.
 	encoded bool
+	derived bool
 }
 
 // Reader decodes the rows of a store. It is immutable.
@@ -55,11 +56,14 @@ func EncodedRows(store string) Rows[[]byte, []byte] {
 // Encoded reports whether the reader returns raw bytes, see [EncodedRows].
 func (r Reader[K, V]) Encoded() bool { return r.encoded }
 
+// Derived reports whether the reader passes the stored rows through a user's function, see [MapRows].
+func (r Reader[K, V]) Derived() bool { return r.derived }
+
 // MapRows returns the rows of a table that f computes from another one.
 //
 //go:noinline
 func MapRows[K, V, R any](rows Rows[K, V], f func(K, V) (R, bool)) Rows[K, R] {
-	return Rows[K, R]{spec: rows.spec, key: rows.key, decode: func(key K, stored []byte) (result R, found bool, err error) {
+	return Rows[K, R]{spec: rows.spec, key: rows.key, derived: true, decode: func(key K, stored []byte) (result R, found bool, err error) {
 		v, found, err := rows.decode(key, stored)
 		if err == nil && found {
 			result, found = f(key, v)

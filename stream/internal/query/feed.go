@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/slicing"
@@ -18,7 +20,7 @@ import (
 )
 
 const (
-	// feedRequests limits how many pages a store's watchers request at a time.
+	// feedRequests limits how many pages a store's watchers request from other processes at a time.
 	feedRequests = 4
 	// feedCheckInterval is how often a feed without records checks that it is still valid.
 	feedCheckInterval = 500 * time.Millisecond
@@ -27,8 +29,14 @@ const (
 // feeds holds a feed for each store that has watchers. It is safe for concurrent use.
 type feeds struct {
 	mu      sync.Mutex // acquired before feed.mu
-	byStore map[string]*feed
+	byStore map[feedID]*feed
 	running sync.WaitGroup
+}
+
+// feedID tells a store's feeds from before and after a rescale apart.
+type feedID struct {
+	store      string
+	partitions int32
 }
 
 // join adds a watcher to its store's feed, and starts that feed if necessary.
@@ -38,10 +46,11 @@ func (all *feeds) join(q *Service, w *watcher) (*feed, error) {
 	if q.isClosed() {
 		return nil, ErrNotRunning
 	}
-	f := all.byStore[w.req.Store]
+	id := feedID{w.req.Store, w.req.partitionCount}
+	f := all.byStore[id]
 	if f == nil || f.ctx.Err() != nil {
-		f = newFeed(q, w.req.Store)
-		all.byStore[f.store] = f
+		f = newFeed(q, id.store, id.partitions)
+		all.byStore[id] = f
 		all.running.Go(f.run)
 	}
 	f.mu.Lock()
@@ -96,7 +105,7 @@ type feed struct {
 	slices *slicing.Store
 	ctx    context.Context
 	stop   context.CancelCauseFunc
-	slots  chan struct{} // see seam.slots
+	slots  *semaphore.Weighted // see seam.slots
 	// opened is closed once the changelog is known, and the offsets are set.
 	opened chan struct{}
 
@@ -114,12 +123,11 @@ type feed struct {
 	advanced     chan struct{} // closed and replaced when read changes
 }
 
-func newFeed(q *Service, store string) *feed {
+func newFeed(q *Service, store string, partitions int32) *feed {
 	info := q.stores[store]
-	partitions := q.counts[info.sub]
 	f := &feed{
 		q: q, store: store, info: info, slices: slicing.Of(&q.cfg.Plan.SubTopologies[info.sub], store),
-		slots: make(chan struct{}, feedRequests), opened: make(chan struct{}), advanced: make(chan struct{}),
+		slots: semaphore.NewWeighted(feedRequests), opened: make(chan struct{}), advanced: make(chan struct{}),
 		watchers: map[audience][]*watcher{}, expired: make([]int64, partitions), missed: make([]int64, partitions), read: make([]int64, partitions),
 	}
 	f.ctx, f.stop = context.WithCancelCause(context.Background())
@@ -167,8 +175,16 @@ func (f *feed) locate() error {
 
 // probe reads an empty page, for the sake of its mark.
 func (f *feed) probe(s *seam, partition int32) error {
-	_, err := f.q.Page(f.ctx, Request{Task: plan.TaskID{Partition: partition}, Store: f.store, From: []byte{0}, To: []byte{0}, seam: s})
+	_, err := f.q.Page(f.ctx, f.request(s, partition, []byte{0}, []byte{0}))
 	return err
+}
+
+// request returns a request for a range of keys in one of the feed's partitions.
+func (f *feed) request(s *seam, partition int32, from, to []byte) Request {
+	return Request{
+		Task: plan.TaskID{SubTopology: f.info.sub, Partition: partition}, Store: f.store, From: from, To: to,
+		Route: ToAll, partitionCount: int32(len(s.since)), seam: s,
+	}
 }
 
 // follow distributes the changelog's records. It never returns nil.
@@ -210,7 +226,8 @@ func (f *feed) next(t *tail.Tail) error {
 }
 
 // confirm checks after each step of a deploy that the feed's changelog is still the store's, and that this program can
-// decode its rows. A rebuild just leaves the previous changelog behind, so the records wouldn't show that.
+// decode its rows. A rebuild just leaves the previous changelog behind, so the records wouldn't show that. A deploy
+// replaces all partitions at once, so it is enough to ask one.
 func (f *feed) confirm() error {
 	if err := f.q.AwaitHandover(f.ctx); err != nil {
 		return err
@@ -232,62 +249,44 @@ func (f *feed) take(partition int32, records []plan.Record, err error) error {
 		return err
 	}
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.missed[partition] = records[len(records)-1].Offset + 1
-	f.mu.Unlock()
-
-	kind := f.info.spec.Kind
-	var changes []Change
-	expired := f.expired[partition]
 	for _, r := range records {
-		key, ok := statekey.StoreKey(nil, kind, r.Key)
-		if !ok {
-			return fmt.Errorf("the key at offset %d of partition %d is too short: check that nothing else writes to the topic", r.Offset, partition)
-		}
-		row := Row{Key: key, Value: bytes.Clone(r.Value), Partition: partition}
-		switch time, _, _ := statekey.SplitWindowKey(key); {
-		case kind.Expires() && time < 0:
-			expired = max(expired, f.expiredBefore(row, r.Timestamp))
-		case r.Value == nil:
-			changes = append(changes, Change{Kind: Delete, Row: row})
-		default:
-			changes = append(changes, Change{Kind: Put, Row: row})
+		if err := f.distribute(partition, r); err != nil {
+			return fmt.Errorf("offset %d of partition %d: %w", r.Offset, partition, err)
 		}
 	}
-	if expired > f.expired[partition] {
-		f.expired[partition] = expired
-		f.broadcast(Change{Kind: Expire, Row: Row{Partition: partition}, Before: expired})
-	}
-	if f.slices != nil {
-		return f.distributeWindows(partition, changes)
-	}
-	f.distribute(changes)
 	return nil
 }
 
-// distribute queues one partition's changes for their watchers.
-func (f *feed) distribute(changes []Change) {
-	isPartial := f.q.partialWindows(f.store)
-	changes = slices.DeleteFunc(changes, func(c Change) bool { return isPartial(c.Key) })
-	if len(changes) == 0 {
-		return
+// distribute queues the change that a record stands for. The caller holds f.mu.
+func (f *feed) distribute(partition int32, r plan.Record) error {
+	kind := f.info.spec.Kind
+	key, ok := statekey.StoreKey(nil, kind, r.Key)
+	if !ok {
+		return errors.New("the key is too short: check that nothing else writes to the topic")
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	batches := map[audience][]Change{{}: changes}
-	for _, c := range changes {
-		if a := (audience{true, string(KeyPart(f.info.spec.Kind, c.Key))}); f.watchers[a] != nil {
-			batches[a] = append(batches[a], c)
-		}
+	c := &Change{Kind: Put, Row: Row{Key: key, Value: r.Value, Partition: partition}}
+	if time, _, _ := statekey.SplitWindowKey(key); kind.Expires() && time < 0 {
+		f.expire(partition, f.expiredBefore(c.Row, r.Timestamp))
+		return nil
 	}
-	for a, batch := range batches {
-		size := batchOverhead
-		for _, c := range batch {
-			size += changeOverhead + len(c.Key) + len(c.Value)
+	userKey := KeyPart(kind, key)
+	switch {
+	case f.slices != nil:
+		_, _, userKey, ok = slicing.SplitKey(key)
+		if !ok || r.Value == nil { // a query wouldn't show which windows have gone
+			return errors.New("the time slice is invalid or was deleted")
 		}
-		for _, w := range f.watchers[a] {
-			w.enqueue(batch, size)
-		}
+		c.Value = nil // see watcher.takeWindows
+	case r.Value == nil:
+		c.Kind = Delete
+	default:
+		c.Value = bytes.Clone(r.Value)
 	}
+	enqueue(f.watchers[audience{}], c)
+	enqueue(f.watchers[audience{true, string(userKey)}], c)
+	return nil
 }
 
 // advance publishes the offsets before which everything has been distributed.

@@ -17,9 +17,10 @@ import (
 //     this program can decode their rows.
 //   - A store that the deploy rebuilds or migrates is read from the rebuild, once that has nearly caught up.
 //   - A store that starts empty doesn't exist yet, so its queries do wait for the cutover.
+//   - During a rescale, the topology doesn't change, so every store is read from the previous partitions.
 
 // beforeJoining makes one attempt to answer a request in a process that the app's group hasn't admitted yet.
-func (q *Service) beforeJoining(ctx context.Context, req Request) (page Page, err error) {
+func (q *Service) beforeJoining(ctx context.Context, req Request, ask func(context.Context, Request) (Page, error)) (page Page, err error) {
 	if req.Here {
 		if q.cfg.Health().WaitsForOthers { // the other version owns every task
 			return page, &report.NotOwnerError{Task: req.Task}
@@ -35,12 +36,8 @@ func (q *Service) beforeJoining(ctx context.Context, req Request) (page Page, er
 	req.Positions = slices.DeleteFunc(slices.Clone(req.Positions), func(at progress.Position) bool {
 		return len(q.flow.Stages(at.Topic, q.sources(req.Task.SubTopology))) == 0
 	})
-	if rebuild := q.cfg.Rebuild(req.Store); rebuild != nil {
-		page, err = q.askRebuild(ctx, rebuild, req)
-	} else {
-		page, err = q.askAnyMember(ctx, req)
-	}
-	if err == nil || errors.Is(err, ErrStale) || errors.Is(err, ctx.Err()) {
+	page, err = ask(ctx, req)
+	if err == nil || errors.Is(err, ErrStale) || errors.Is(err, errRescaled) || errors.Is(err, ctx.Err()) {
 		return page, err
 	}
 	// Don't wrap the cause, so that the query is retried. Even a permanent error from the other version will go away once
@@ -48,7 +45,11 @@ func (q *Service) beforeJoining(ctx context.Context, req Request) (page Page, er
 	return page, fmt.Errorf("%w: %s", errNotJoined, err.Error())
 }
 
-func (q *Service) askRebuild(ctx context.Context, rebuild *Service, req Request) (Page, error) {
+func (q *Service) askRebuildOrMember(ctx context.Context, req Request) (Page, error) {
+	rebuild := q.cfg.Rebuild(req.Store)
+	if rebuild == nil {
+		return q.askAnyMember(ctx, req)
+	}
 	for _, at := range req.Positions {
 		for input := range rebuild.flow {
 			if isIndirect := len(q.flow.Stages(at.Topic, []string{input})) > 1; isIndirect {
@@ -56,5 +57,7 @@ func (q *Service) askRebuild(ctx context.Context, rebuild *Service, req Request)
 			}
 		}
 	}
+	req.Route = ToPartition // the rebuild writes this process's partitions, and the request is already addressed to one
+	req.partitionCount = 0
 	return rebuild.attempt(ctx, req)
 }

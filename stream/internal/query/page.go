@@ -32,6 +32,11 @@ type Request struct {
 	App   string
 	Task  plan.TaskID
 	Store string
+	Route Route `json:"-"`
+	// partitionCount is the number of partitions from which the caller has chosen, or 0 if it hasn't chosen any.
+	partitionCount int32
+	// IsDerived is set if the caller will pass the rows through its program's Filter, MapValues or MapRows.
+	IsDerived bool `json:"-"`
 	// Identity is the store identity that the caller expects (see identify). If it is "", any store with the name is
 	// accepted.
 	Identity string `json:",omitempty"`
@@ -202,6 +207,15 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 	return p, err
 }
 
+// continueAfter narrows the request to the keys that follow a key in the request's order.
+func (req *Request) continueAfter(key []byte) {
+	if req.Reverse {
+		req.To = key
+	} else {
+		req.From = append(slices.Clip(key), 0)
+	}
+}
+
 // split splits a stored key into its time prefix and the user's key.
 func (req *Request) split(kind state.Kind, key []byte) (time, part []byte) {
 	part = KeyPart(kind, key)
@@ -345,17 +359,21 @@ func (q *Service) attempt(ctx context.Context, req Request) (Page, error) {
 		return Page{}, ErrNotRunning
 	case !exists:
 		return Page{}, fmt.Errorf("%w: %q", ErrNoStore, req.Store)
-	case req.Task.Partition >= q.counts[store.sub]:
-		return Page{}, fmt.Errorf("%w: store %q has %d partitions and no partition %d", ErrNoStore, req.Store, q.counts[store.sub], req.Task.Partition)
 	}
 	req.App = q.cfg.App
 	req.Task.SubTopology = store.sub
 	req.Identity = store.identity
-	if !q.cfg.Startup.IsSettled() {
-		return q.beforeJoining(ctx, req)
-	}
 	if q.IsSuperseded() {
-		return q.askSuccessor(ctx, req)
+		return q.askServing(ctx, req)
+	}
+	if q.cfg.Deployer.IsRescaling() {
+		return q.beforeJoining(ctx, req, q.askServing)
+	}
+	if err := req.addressTo(q.counts[store.sub]); err != nil {
+		return Page{}, err
+	}
+	if !q.cfg.Startup.IsSettled() {
+		return q.beforeJoining(ctx, req, q.askRebuildOrMember)
 	}
 	req.Program = q.cfg.Deployer.Program()
 	if err := q.arrive(ctx, &req); err != nil {

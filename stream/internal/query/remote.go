@@ -40,6 +40,12 @@ func (q *Service) follow(ctx context.Context, address string, req Request) (Page
 
 // remote sends a request to another process.
 func (q *Service) remote(ctx context.Context, address string, req Request) (p Page, err error) {
+	if req.seam != nil {
+		if err := req.seam.slots.Acquire(ctx, 1); err != nil {
+			return p, err
+		}
+		defer req.seam.slots.Release(1)
+	}
 	body, err := json.Marshal(req)
 	if err != nil {
 		return p, fmt.Errorf("stream: query: %w", err)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leatlog/leat/state"
 )
 
@@ -41,19 +43,13 @@ type seam struct {
 	changelog Changelog
 	// since and until hold an offset for each partition.
 	since, until []int64
-	// slots is a semaphore for requests. Without it, a thousand watchers that reset together would open a thousand
+	// slots is a semaphore for requests to other processes. Without it, a thousand watchers that reset together would open a thousand
 	// connections to the store's owner.
-	slots chan struct{}
+	slots *semaphore.Weighted
 }
 
 // read makes one attempt to read a page that fits the seam.
 func (s *seam) read(ctx context.Context, q *Service, req Request) (Page, error) {
-	select {
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
-	case <-ctx.Done():
-		return Page{}, ctx.Err()
-	}
 	page, err := q.attempt(ctx, req)
 	if err != nil {
 		return Page{}, err

@@ -96,10 +96,10 @@ type Service struct {
 	served  sync.WaitGroup
 	// directory knows the app's other processes.
 	directory *directory
-	// successor is nil until a query needs it.
-	successor atomic.Pointer[successor]
-	feeds     feeds
-	closed    chan struct{}
+	// serving is nil until a query needs it.
+	serving atomic.Pointer[generation]
+	feeds   feeds
+	closed  chan struct{}
 	// isPrivate is set if there is a port, and its callers need credentials or must be on this machine.
 	isPrivate bool
 	// listeners is nil unless the port sends replies to the clients of entities.
@@ -144,7 +144,7 @@ func Start(cfg Config) (q *Service, err error) {
 	manifest := cfg.Topics.Manifest()
 	q = &Service{cfg: cfg, stores: map[string]storeInfo{}, flow: manifest.Flow()}
 	q.closed = make(chan struct{})
-	q.feeds.byStore = map[string]*feed{}
+	q.feeds.byStore = map[feedID]*feed{}
 	q.tenure.outdated = make(chan struct{})
 	q.directory = newDirectory(func(ctx context.Context) (*client.GroupDescription, error) {
 		return cfg.Client.DescribeGroup(ctx, cfg.App)
@@ -218,9 +218,6 @@ func (q *Service) Listeners() worker.Listeners { return q.listeners }
 
 // Address returns the address, HOST:PORT, at which other processes reach the query port, or "" if there is none.
 func (q *Service) Address() string { return q.address }
-
-// Partitions returns the number of tasks of a sub-topology.
-func (q *Service) Partitions(sub int) int32 { return q.counts[sub] }
 
 // Close ends the watches, and closes the query port and the connections to other processes.
 func (q *Service) Close() {

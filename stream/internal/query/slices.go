@@ -2,6 +2,7 @@ package query
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 
@@ -10,17 +11,34 @@ import (
 	"github.com/leatlog/leat/state"
 )
 
-// Rows yields the matching rows from the given partitions, in order. It stops after an error.
-func (q *Service) Rows(ctx context.Context, req Request, partitions []int32) iter.Seq2[Row, error] {
-	rows := q.allRows(ctx, req, partitions)
-	isPartial := q.partialWindows(req.Store)
+// Rows yields the matching rows in order. It stops after an error. If the store is rescaled meanwhile, it continues with
+// the next key in the new partitions.
+func (q *Service) Rows(ctx context.Context, req Request) iter.Seq2[Row, error] {
 	return func(yield func(Row, error) bool) {
-		for r, err := range rows {
-			if (err != nil || !isPartial(r.Key)) && !yield(r, err) {
-				return
-			}
+		err := q.scan(ctx, &req, yield)
+		for errors.Is(err, errRescaled) {
+			err = q.scan(ctx, &req, yield)
+		}
+		if err != nil {
+			yield(Row{}, err)
 		}
 	}
+}
+
+// scan yields rows from the current partitions, and narrows req to the keys that it hasn't yielded yet.
+func (q *Service) scan(ctx context.Context, req *Request, yield func(Row, error) bool) error {
+	partitions, err := q.choosePartitions(ctx, req)
+	if err != nil {
+		return err
+	}
+	isPartial := q.partialWindows(req.Store)
+	for r, err := range q.allRows(ctx, *req, partitions) {
+		if err != nil || (!isPartial(r.Key) && !yield(r, nil)) {
+			return err
+		}
+		req.continueAfter(r.Key)
+	}
+	return nil
 }
 
 // partialWindows returns a function that reports whether to hide a row. If a deploy has added a window store, its earliest

@@ -16,58 +16,71 @@ import (
 // A superseded process gets queries until the rollout removes it. It passes them to the version that took over. A deploy
 // only checks that the new program can read the old rows, so this file checks the other direction.
 
-// successor describes the generation that has superseded this process. It is immutable.
-type successor struct {
+// generation describes the version that serves the app instead of this process. It is immutable.
+type generation struct {
 	revision int64
 	program  string
 	// readable contains the stores whose rows this program would decode correctly.
-	readable map[string]bool
+	readable map[string]deploy.ManifestStore
 }
 
-// askSuccessor makes one attempt to answer a request in a superseded process.
-func (q *Service) askSuccessor(ctx context.Context, req Request) (Page, error) {
+// askServing makes one attempt to answer a request in a process that is superseded, or waits for a rescale's cutover.
+func (q *Service) askServing(ctx context.Context, req Request) (Page, error) {
 	if req.Here {
 		return Page{}, &report.NotOwnerError{Task: req.Task}
 	}
-	next, err := q.currentSuccessor(ctx)
+	serving, err := q.servingGeneration(ctx)
 	if err != nil {
-		return Page{}, fmt.Errorf("%w: %w", errOtherVersion, err)
+		return Page{}, err
 	}
-	if !next.readable[req.Store] {
-		return Page{}, fmt.Errorf("%w, and has removed store %q or changed its format: send the request to a process of that version", ErrSuperseded, req.Store)
+	own := q.stores[req.Store]
+	store, isReadable := serving.readable[req.Store]
+	const refusal = "%w, and has %s store %q: send the request to a process of that version"
+	switch {
+	case !isReadable:
+		return Page{}, fmt.Errorf(refusal, ErrSuperseded, "removed or reformatted", req.Store)
+	case req.IsDerived && q.IsSuperseded() && store.Changelog != own.identity:
+		// Old functions on rebuilt rows would give a result that neither version has.
+		return Page{}, fmt.Errorf(refusal, ErrSuperseded, "replaced the rows that this program would filter or map in", req.Store)
+	case req.Route == ToPartition && store.Partitions != q.counts[own.sub]:
+		return Page{}, fmt.Errorf(refusal, ErrSuperseded, "moved the keys to other partitions of", req.Store)
 	}
-	req.Program = next.program
+	if err := req.addressTo(store.Partitions); err != nil {
+		return Page{}, err
+	}
+	req.Program = serving.program
 	req.Identity = "" // a rebuilt store is as good as a kept one
 	return q.askAnyMember(ctx, req)
 }
 
-func (q *Service) currentSuccessor(ctx context.Context) (*successor, error) {
-	if known := q.successor.Load(); known != nil && known.revision >= q.currentTenure().census.Revision {
+// servingGeneration returns the recorded generation. Its errors are temporary.
+func (q *Service) servingGeneration(ctx context.Context) (*generation, error) {
+	if known := q.serving.Load(); known != nil && known.revision >= q.currentTenure().census.Revision {
 		return known, nil
 	}
 	record, err := q.cfg.Deployer.Lifecycle().Read(ctx)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", errOtherVersion, err)
 	}
-	next := &successor{revision: record.Revision, program: record.Program}
+	next := &generation{revision: record.Revision, program: record.Program}
 	if record.Manifest != nil {
 		manifest, err := deploy.DecodeManifest(record.Manifest)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w: %w", errOtherVersion, err)
 		}
 		next.readable = readableStores(q.cfg.Topics.Manifest(), manifest)
 	}
-	q.successor.Store(next)
+	q.serving.Store(next)
 	return next, nil
 }
 
 // readableStores returns the writer's stores that the reader's program can query.
-func readableStores(reader, writer *deploy.Manifest) map[string]bool {
-	readable := map[string]bool{}
-	for _, own := range reader.Stores {
-		readable[own.Name] = slices.ContainsFunc(writer.Stores, func(other deploy.ManifestStore) bool {
-			return other.Name == own.Name && canReadStore(own, other)
-		})
+func readableStores(reader, writer *deploy.Manifest) map[string]deploy.ManifestStore {
+	readable := map[string]deploy.ManifestStore{}
+	for _, other := range writer.Stores {
+		if slices.ContainsFunc(reader.Stores, func(own deploy.ManifestStore) bool { return own.Name == other.Name && canReadStore(own, other) }) {
+			readable[other.Name] = other
+		}
 	}
 	return readable
 }
@@ -76,7 +89,7 @@ func canReadStore(reader, writer deploy.ManifestStore) bool {
 	switch {
 	case reader.Kind != writer.Kind, reader.Layout != writer.Layout, reader.Fold != writer.Fold:
 		return false
-	case reader.Partitions != writer.Partitions, reader.WindowSizeMS != writer.WindowSizeMS, !reflect.DeepEqual(reader.Windows, writer.Windows):
+	case reader.WindowSizeMS != writer.WindowSizeMS, !reflect.DeepEqual(reader.Windows, writer.Windows):
 		return false
 	case len(reader.Types) == 0:
 		return reader.Key == writer.Key && reader.Value == writer.Value

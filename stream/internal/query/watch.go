@@ -2,9 +2,11 @@ package query
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -34,11 +36,10 @@ type Change struct {
 }
 
 const (
-	// maxQueueBytes limits the changes that wait for one watcher. Watchers of the same rows share these bytes.
+	// maxQueueBytes limits the changes that wait for one watcher. Watchers of the same rows share most of these bytes.
 	maxQueueBytes = 16 << 20
-	// A change and a batch count for this much besides their keys and values. batchOverhead is generous, in order to limit
-	// the length of a queue, which is the part that watchers don't share.
-	changeOverhead, batchOverhead = 80, 1 << 10
+	// changeOverhead is about how much memory a waiting change takes besides its key and value.
+	changeOverhead = 160
 )
 
 var (
@@ -46,21 +47,22 @@ var (
 	resetBackoff = pause.Backoff{First: 50 * time.Millisecond, Longest: 5 * time.Second}
 )
 
-// Watch passes the matching rows of some partitions to take, and then their changes, until ctx ends or an error occurs.
+// Watch passes the matching rows to take, and then their changes, until ctx ends or an error occurs.
 // It returns take's error unchanged.
 //
 // The rows come from an ordinary query, and the changes from the store's [feed]. A [seam] joins the two.
-func (q *Service) Watch(ctx context.Context, req Request, partitions []int32, take func(Change) error) error {
+func (q *Service) Watch(ctx context.Context, req Request, take func(Change) error) error {
 	if q.stores[req.Store].spec.NoChangelog {
 		return fmt.Errorf("stream: store %q has no changelog, so it can't be watched: query it instead", req.Store)
 	}
 	var wait time.Duration
 	for {
-		w := &watcher{req: req, partitions: partitions, take: take, arrived: make(chan struct{}, 1), expired: map[int32]int64{}}
+		w := &watcher{req: req, take: take, arrived: make(chan struct{}, 1), expired: map[int32]int64{}, queue: map[subject]*Change{}}
 		err := w.run(ctx, q)
 		if !errors.Is(err, errStartOver) {
 			return err
 		}
+		q.cfg.Monitor.Metrics.WatchResets.WithLabelValues(req.Store).Inc()
 		q.cfg.Monitor.Seldom("watch reset", func(times int) {
 			q.cfg.Monitor.Log.Info().Err(err).Str("store", req.Store).Int("times", times).Msg("a watch will read its rows again")
 		})
@@ -84,15 +86,27 @@ type watcher struct {
 	// expired holds the bound of each partition's last Expire.
 	expired  map[int32]int64
 	isSynced bool
+	// isPartial is from [Service.partialWindows].
+	isPartial func(key []byte) bool
 
-	// Guarded by feed.mu.
-	queue       [][]Change
+	// queue holds only the last change of each subject, so a small table can't fill it. Both fields are guarded by feed.mu.
+	queue       map[subject]*Change
 	queuedBytes int
 }
 
-func (w *watcher) run(ctx context.Context, q *Service) error {
+// subject identifies a row. Without a key, it identifies a partition's Expire, because a window always has a key.
+type subject struct {
+	partition int32
+	key       string
+}
+
+func (w *watcher) run(ctx context.Context, q *Service) (err error) {
 	ctx, w.stop = context.WithCancelCause(ctx)
 	defer w.stop(nil)
+	w.partitions, err = q.choosePartitions(ctx, &w.req)
+	if err != nil {
+		return err
+	}
 	f, err := q.feeds.join(q, w)
 	if err != nil {
 		return err
@@ -120,13 +134,9 @@ func (w *watcher) follow(ctx context.Context, f *feed) error {
 	}
 	req := w.req
 	req.seam = f.newSeam()
-	for row, err := range f.q.Rows(ctx, req, w.partitions) {
-		if err == nil {
-			err = w.take(Change{Kind: Put, Row: row, IsInitial: true})
-		}
-		if err != nil {
-			return err
-		}
+	w.isPartial = f.q.partialWindows(req.Store)
+	if err := w.takeRows(ctx, f.q.allRows(ctx, req, w.partitions), true); err != nil {
+		return err
 	}
 	if !f.awaitRead(ctx, req.seam.until) {
 		return ctx.Err()
@@ -145,74 +155,76 @@ func (w *watcher) follow(ctx context.Context, f *feed) error {
 	return err
 }
 
-// enqueue adds changes from one partition to the queue, or stops the watcher if the queue is full. It never waits.
-func (w *watcher) enqueue(batch []Change, size int) {
-	if _, isWatched := slices.BinarySearch(w.partitions, batch[0].Partition); !isWatched {
-		return
+// enqueue adds a change to the watchers' queues, and stops the watchers whose queues are full. It never waits.
+func enqueue(watchers []*watcher, c *Change) {
+	of := subject{c.Partition, string(c.Key)}
+	for _, w := range watchers {
+		_, isWatched := slices.BinarySearch(w.partitions, c.Partition)
+		switch {
+		case !isWatched:
+		case w.queuedBytes > maxQueueBytes:
+			w.stop(errTooSlow)
+			w.queue = nil
+		default:
+			w.queuedBytes += c.size() - w.queue[of].size()
+			w.queue[of] = c
+			wake.Up(w.arrived)
+		}
 	}
-	if w.queuedBytes > maxQueueBytes {
-		w.stop(errTooSlow)
-		w.queue = nil
-		return
-	}
-	w.queue = append(w.queue, batch)
-	w.queuedBytes += size
-	wake.Up(w.arrived)
 }
 
-// drain passes on the queued changes, leaving out those that a later change replaces.
+// size returns how much a change counts toward maxQueueBytes. c may be nil.
+func (c *Change) size() int {
+	if c == nil {
+		return 0
+	}
+	return changeOverhead + len(c.Key) + len(c.Value)
+}
+
+// drain passes on the queued changes, in no particular order. [watcher.pass] drops a window that follows its Expire.
 func (w *watcher) drain(ctx context.Context, f *feed) error {
 	f.mu.Lock()
 	queue := w.queue
-	w.queue = nil
+	w.queue = map[subject]*Change{}
 	w.queuedBytes = 0
 	f.mu.Unlock()
 
-	for _, c := range lastOfEach(queue) {
-		if ctx.Err() != nil {
-			break
-		}
-		if !w.wants(c) {
-			continue
-		}
-		if c.Kind == Expire {
-			w.expired[c.Partition] = c.Before
-		}
-		if err := w.take(*c); err != nil {
+	var changedSlices []*Change
+	for _, c := range queue {
+		if f.slices != nil && c.Kind == Put {
+			changedSlices = append(changedSlices, c)
+		} else if err := w.pass(ctx, *c); err != nil {
 			return err
 		}
 	}
-	return ctx.Err() // if the watcher was stopped, the queue may have had a gap
+	return cmp.Or(w.takeWindows(ctx, f, changedSlices), ctx.Err())
 }
 
-// wants reports whether the reader needs a change.
-func (w *watcher) wants(c *Change) bool {
-	expired, hasExpired := w.expired[c.Partition]
-	if c.Kind == Expire {
-		return c.Before > expired
-	}
-	if time, _, _ := statekey.SplitWindowKey(c.Key); hasExpired && time < expired {
-		return false
-	}
-	return bytes.Compare(c.Key, w.req.From) >= 0 && (w.req.To == nil || bytes.Compare(c.Key, w.req.To) < 0)
-}
-
-// lastOfEach returns the last change of each row, and each partition's last Expire, in their original order.
-func lastOfEach(batches [][]Change) (last []*Change) {
-	type subject struct {
-		partition int32
-		key       string
-	}
-	seen := map[subject]bool{}
-	for _, batch := range slices.Backward(batches) {
-		for i := len(batch) - 1; i >= 0; i-- {
-			c := &batch[i]
-			if s := (subject{c.Partition, string(c.Key)}); !seen[s] { // an Expire has no key, and a window always has one
-				seen[s] = true
-				last = append(last, c)
-			}
+// takeRows passes on the result of a query.
+func (w *watcher) takeRows(ctx context.Context, rows iter.Seq2[Row, error], isInitial bool) error {
+	for row, err := range rows {
+		if err == nil {
+			err = w.pass(ctx, Change{Kind: Put, Row: row, IsInitial: isInitial})
+		}
+		if err != nil {
+			return err
 		}
 	}
-	slices.Reverse(last)
-	return last
+	return nil
+}
+
+// pass gives a change to the reader, if the reader needs it.
+func (w *watcher) pass(ctx context.Context, c Change) error {
+	expired, hasExpired := w.expired[c.Partition]
+	time, _, _ := statekey.SplitWindowKey(c.Key)
+	isInRange := bytes.Compare(c.Key, w.req.From) >= 0 && (w.req.To == nil || bytes.Compare(c.Key, w.req.To) < 0)
+	switch {
+	case ctx.Err() != nil: // the queue of a stopped watcher may have a gap
+		return ctx.Err()
+	case c.Kind == Expire:
+		w.expired[c.Partition] = c.Before
+	case !isInRange, hasExpired && time < expired, w.isPartial(c.Key):
+		return nil
+	}
+	return w.take(c)
 }

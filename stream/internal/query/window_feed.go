@@ -1,7 +1,7 @@
 package query
 
 import (
-	"fmt"
+	"context"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/slicing"
@@ -16,61 +16,45 @@ func (f *feed) expiredBefore(row Row, cutoff int64) int64 {
 		return f.slices.RetainedBy(row.Key, row.Value)
 	case cutoff == 0, windows.Kind == plan.SessionWindows, windows.Kind == plan.SlidingWindows:
 		return cutoff
-	default: // a fixed window that starts at the cutoff has expired too
+	default:
+		// A fixed window that starts at the cutoff has expired too, hence the + 1. Rounding down to a window's start avoids
+		// a new bound, and so an Expire, while no further window has expired.
 		return cutoff - cutoff%slicing.Step(windows) + 1
 	}
 }
 
-// broadcast queues a change for all watchers of its partition.
-func (f *feed) broadcast(c Change) {
-	batch := []Change{c}
-	f.mu.Lock()
-	defer f.mu.Unlock()
+// expire tells all watchers if a partition's expiry has advanced. The caller holds f.mu.
+func (f *feed) expire(partition int32, before int64) {
+	if before <= f.expired[partition] {
+		return
+	}
+	f.expired[partition] = before
 	for _, watchers := range f.watchers {
-		for _, w := range watchers {
-			w.enqueue(batch, batchOverhead)
-		}
+		enqueue(watchers, &Change{Kind: Expire, Row: Row{Partition: partition}, Before: before})
 	}
 }
 
-// distributeWindows distributes the windows to which some changed time slices belong. A window is merged from slices that
-// the feed doesn't have, so it takes a query for each watched key. All watchers share the result.
-func (f *feed) distributeWindows(partition int32, changedSlices []Change) error {
+// takeWindows passes on the windows to which some changed time slices belong. A window is merged from slices that the feed
+// doesn't have, so it takes a query for each key. If the feed made those queries, one busy watcher would delay all others.
+func (w *watcher) takeWindows(ctx context.Context, f *feed, changedSlices []*Change) error {
 	type starts struct{ first, last int64 }
-	changed := map[string]starts{}
+	changed := map[subject]starts{}
 	for _, c := range changedSlices {
-		first, last, key, ok := slicing.SplitKey(c.Key)
-		if !ok || c.Kind == Delete { // a query wouldn't show which windows have gone
-			return fmt.Errorf("the slice with key %x is invalid or was deleted", c.Key)
-		}
-		if before, exists := changed[string(key)]; exists {
+		first, last, key, _ := slicing.SplitKey(c.Key) // the feed has checked the key
+		of := subject{c.Partition, string(key)}
+		if before, exists := changed[of]; exists {
 			first, last = min(first, before.first), max(last, before.last)
 		}
-		changed[string(key)] = starts{first, last}
+		changed[of] = starts{first, last}
 	}
-	for key, s := range changed {
-		if !f.isWatched(key) {
-			continue
-		}
+	for of, s := range changed {
 		// A sliding window also begins one millisecond after the slice's last one, where its records have left.
-		req := Request{
-			Task: plan.TaskID{SubTopology: f.info.sub}, Store: f.store, OneKey: true, Key: []byte(key), seam: f.newSeam(),
-			From: statekey.WindowKey(nil, s.first, nil), To: statekey.WindowKey(nil, s.last+2, nil),
+		req := f.request(f.newSeam(), of.partition, statekey.WindowKey(nil, s.first, nil), statekey.WindowKey(nil, s.last+2, nil))
+		req.OneKey = true
+		req.Key = []byte(of.key)
+		if err := w.takeRows(ctx, f.q.windows(ctx, f.slices, req, []int32{of.partition}), false); err != nil {
+			return err
 		}
-		var windows []Change
-		for row, err := range f.q.windows(f.ctx, f.slices, req, []int32{partition}) {
-			if err != nil {
-				return err
-			}
-			windows = append(windows, Change{Kind: Put, Row: row})
-		}
-		f.distribute(windows)
 	}
 	return nil
-}
-
-func (f *feed) isWatched(key string) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.watchers[audience{}] != nil || f.watchers[audience{true, key}] != nil
 }

@@ -50,6 +50,7 @@ type Metrics struct {
 	DiskWait    prometheus.Counter
 	Spilled     prometheus.Gauge
 	Watched     prometheus.Gauge
+	WatchResets *prometheus.CounterVec
 	Removed     *prometheus.CounterVec
 	SinkRecords *prometheus.CounterVec
 	SinkErrors  *prometheus.CounterVec
@@ -105,6 +106,8 @@ func newMetrics(r prometheus.Registerer, app string, health func() report.Health
 		SinkRecords: counter("sink_records_total", "Number of records that the target of a sink has confirmed.", "sink"),
 		SinkErrors:  counter("sink_failures_total", "Number of failures after which a sink tried again.", "sink"),
 		SinkLag:     gauge("sink_lag_records", "Number of offsets that a sink has yet to write to its target.", "sink", "partition"),
+
+		WatchResets: counter("watch_resets_total", "Number of times that a watch of a table had to read its rows again.", "store"),
 
 		SourceRecords: counter("source_records_total", "Number of records that a source has committed to its topic.", "source"),
 		SourceErrors:  counter("source_failures_total", "Number of failures of a source.", "source"),
