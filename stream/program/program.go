@@ -435,8 +435,9 @@ func (p *Program) runApp(ctx context.Context, o *options, r *Running) error {
 		running.Go(func() error { return cmp.Or(r.finish(ctx), errProcessed) })
 	}
 	err := running.Wait()
-	if appErr != nil && isEndOfApp(err) {
-		return appErr // report the root cause, not the failure that it caused in a part
+	// Report the root cause, not the failure that it caused in a part. The app can also fail while it stops at the end of its input.
+	if appErr != nil && (isEndOfApp(err) || errors.Is(err, errProcessed)) {
+		return appErr
 	}
 	return err
 }
