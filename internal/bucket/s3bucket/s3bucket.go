@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -40,6 +41,8 @@ type s3Bucket struct {
 	client *s3.Client
 	name   *string
 	prefix string // empty, or ends with a slash
+	// checksIfMatch is set once the server has refused a write with the wrong ETag.
+	checksIfMatch atomic.Bool
 }
 
 func open(ctx context.Context, location *url.URL) (bucket.Bucket, error) {
@@ -109,9 +112,21 @@ func (b *s3Bucket) Swap(ctx context.Context, name, old, next string) error {
 	if string(current) != old {
 		return fs.ErrExist
 	}
+	if !b.checksIfMatch.Load() { // the check writes the same content, so it does no harm
+		if err := b.replace(ctx, name, old, new(`"00000000000000000000000000000000"`)); !errors.Is(err, fs.ErrExist) {
+			return cmp.Or(err, errIgnoresIfMatch)
+		}
+		b.checksIfMatch.Store(true)
+	}
+	return b.replace(ctx, name, next, etag)
+}
+
+var errIgnoresIfMatch = errors.New("the server ignores conditional writes (If-Match), so records could be stored twice: upgrade it, or use another one")
+
+func (b *s3Bucket) replace(ctx context.Context, name, content string, etag *string) error {
 	ctx, cancel := withTimeout(ctx, 0)
 	defer cancel()
-	_, err = b.client.PutObject(ctx, &s3.PutObjectInput{Bucket: b.name, Key: b.key(name), Body: strings.NewReader(next), IfMatch: etag})
+	_, err := b.client.PutObject(ctx, &s3.PutObjectInput{Bucket: b.name, Key: b.key(name), Body: strings.NewReader(content), IfMatch: etag})
 	return translate(err)
 }
 

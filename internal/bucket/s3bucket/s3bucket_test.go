@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
@@ -102,6 +104,21 @@ func TestServerRefusesAWrongSecretWithoutShowingIt(t *testing.T) {
 
 func TestTheURLNamesABucketAndNotAServer(t *testing.T) {
 	if _, err := bucket.Open(t.Context(), "s3://127.0.0.1:9000/backups"); err == nil || !strings.Contains(err.Error(), "AWS_ENDPOINT_URL") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestServerThatIgnoresIfMatchIsRefused(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet {
+			fmt.Fprint(w, "old")
+		} else if body, _ := io.ReadAll(r.Body); string(body) != "old" {
+			t.Errorf("the content was replaced with %q", body)
+		}
+	}))
+	defer server.Close()
+	b := &s3Bucket{name: new("lake"), client: s3.New(s3.Options{BaseEndpoint: &server.URL, UsePathStyle: true, Region: "any"})}
+	if err := b.Swap(t.Context(), "name", "old", "new"); !errors.Is(err, errIgnoresIfMatch) {
 		t.Errorf("got %v", err)
 	}
 }
