@@ -129,8 +129,7 @@ var ProblemKinds = []ProblemKind{
 	{StuckInput, Critical, "Records are waiting unprocessed in {count} of topic {subject}", "partition",
 		"`leat app describe` shows what the records are waiting for. If it is an open transaction, stop its producer or run `leat txn abort`."},
 	{StuckSink, Critical, "Sink {subject} cannot write", "",
-		"Check the target system. If rows conflict with each other, correct or delete one of them. " +
-			"No records are lost, and the sink will retry by itself."},
+		"Follow the advice in the sink's error, or check the target system. No records are lost, and the sink will retry by itself."},
 	{PausedAfterFailures, Critical, "Operator {subject} has paused {count} after too many failures in a row", "partition",
 		"Fix the cause of the error. The operator then continues by itself. To drop further records instead, restart the process."},
 	{LosingOperator, Critical, "Operator {subject} is dropping nearly all of its input, {count} so far", "record",
