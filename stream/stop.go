@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
 )
@@ -98,8 +98,9 @@ func (d *stopDrain) run(ctx context.Context) error {
 }
 
 // measure looks for records in flight. It first pauses the workers and commits, so that the result stays true.
+// A worker may be stuck in a user function or a request, so the drain never waits for one beyond ctx.
 func (d *stopDrain) measure(ctx context.Context) error {
-	if err := awaitWorkers(ctx, d.process.restWorkers); err != nil {
+	if err := background.Await(ctx, d.process.restWorkers); err != nil {
 		return err
 	}
 	inFlight, err := d.process.drain.InFlight(ctx, d.process.Topics.Manifest().DrainablePlaces())
@@ -123,24 +124,10 @@ func (d *stopDrain) resume(ctx context.Context) error {
 		d.begun = true
 		d.app.monitor.Log.Info().Str("waiting", fmt.Sprint(d.inFlight.Places)).Msg("draining the app before it stops")
 		p.member.Stopping() // a process that joins now wouldn't drain, so it must not take any of the tasks
-		if err := awaitWorkers(ctx, p.beginDrain); err != nil {
+		if err := background.Await(ctx, p.beginDrain); err != nil {
 			return err
 		}
 	}
 	d.app.applyPause()
-	return nil
-}
-
-// awaitWorkers calls wait, but returns early if ctx is done, because a worker may be stuck in a user function or a
-// request. In that case, wait keeps running in the background until the workers stop.
-func awaitWorkers(ctx context.Context, wait func()) error {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		wait()
-	}()
-	if !wake.Await(ctx, done) {
-		return ctx.Err()
-	}
 	return nil
 }

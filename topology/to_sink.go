@@ -83,6 +83,9 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 	if d, ok := target.(interface{ Destination() string }); ok {
 		s.t.targets[node].Destination = d.Destination()
 	}
+	if l, ok := target.(interface{ Location() string }); ok {
+		s.t.targets[node].Location = l.Location()
+	}
 	if i, ok := target.(interface{ Interval() time.Duration }); ok {
 		s.t.targets[node].Interval = i.Interval()
 	}

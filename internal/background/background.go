@@ -5,6 +5,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/leatlog/leat/internal/wake"
 )
 
 // Go calls each function on a goroutine of its own. stop cancels their context, which also ends with ctx, and waits for them
@@ -19,6 +21,19 @@ func Go(ctx context.Context, functions ...func(context.Context)) (stop func()) {
 		cancel()
 		running.Wait()
 	}
+}
+
+// Await calls work, but returns ctx.Err() if ctx is done first. In that case, work keeps running in the background.
+func Await(ctx context.Context, work func()) error {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		work()
+	}()
+	if !wake.Await(ctx, done) {
+		return ctx.Err()
+	}
+	return nil
 }
 
 // Every calls step at each tick of the interval, on a goroutine of its own. The first call comes after one interval. stop works

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/durable"
 )
 
@@ -30,7 +31,7 @@ func (d Directory) path(name string) string {
 
 // Create implements [Bucket].
 func (d Directory) Create(ctx context.Context, name string, content *io.SectionReader) error {
-	_, err := unlessDone(ctx, func() (struct{}, error) { return struct{}{}, createFile(d.path(name), content) })
+	_, err := UnlessDone(ctx, func() (struct{}, error) { return struct{}{}, createFile(d.path(name), content) })
 	return err
 }
 
@@ -73,12 +74,12 @@ func makeFolder(folder string) error {
 
 // ReadAll implements [Bucket].
 func (d Directory) ReadAll(ctx context.Context, name string) ([]byte, error) {
-	return unlessDone(ctx, func() ([]byte, error) { return os.ReadFile(d.path(name)) })
+	return UnlessDone(ctx, func() ([]byte, error) { return os.ReadFile(d.path(name)) })
 }
 
 // ReadAt implements [Bucket]. If ctx ends the call, the read may still write to buffer.
 func (d Directory) ReadAt(ctx context.Context, name string, buffer []byte, position int64) error {
-	_, err := unlessDone(ctx, func() (int, error) {
+	_, err := UnlessDone(ctx, func() (int, error) {
 		file, err := os.Open(d.path(name))
 		if err != nil {
 			return 0, err
@@ -94,7 +95,7 @@ func (d Directory) ReadAt(ctx context.Context, name string, buffer []byte, posit
 
 // List implements [Bucket]. It also removes abandoned temporary files, which might contain erased keys.
 func (d Directory) List(ctx context.Context, folder, after string) ([]Object, error) {
-	return unlessDone(ctx, func() ([]Object, error) { return d.list(folder, after) })
+	return UnlessDone(ctx, func() ([]Object, error) { return d.list(folder, after) })
 }
 
 func (d Directory) list(folder, after string) ([]Object, error) {
@@ -124,7 +125,7 @@ func (d Directory) list(folder, after string) ([]Object, error) {
 
 // Delete implements [Bucket].
 func (d Directory) Delete(ctx context.Context, names []string) error {
-	_, err := unlessDone(ctx, func() (struct{}, error) {
+	_, err := UnlessDone(ctx, func() (struct{}, error) {
 		for _, name := range names {
 			if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return struct{}{}, err
@@ -138,25 +139,16 @@ func (d Directory) Delete(ctx context.Context, names []string) error {
 // KeepsDeleted implements [Bucket]. File system snapshots can't be detected, so it always returns false.
 func (Directory) KeepsDeleted(context.Context) (bool, error) { return false, nil }
 
-// unlessDone runs a file operation, but stops waiting for it when ctx is done. A network file system can hang forever,
-// and that must not keep a broker from stopping.
-func unlessDone[T any](ctx context.Context, operation func() (T, error)) (none T, err error) {
+// UnlessDone runs a file operation, but stops waiting for it when ctx is done. A network file system can hang forever,
+// and that must not keep a process from stopping.
+func UnlessDone[T any](ctx context.Context, operation func() (T, error)) (none T, err error) {
 	if err := ctx.Err(); err != nil {
 		return none, err
 	}
-	type result struct {
-		value T
-		err   error
+	var value T
+	var failure error
+	if err := background.Await(ctx, func() { value, failure = operation() }); err != nil {
+		return none, err
 	}
-	results := make(chan result, 1)
-	go func() {
-		value, err := operation()
-		results <- result{value, err}
-	}()
-	select {
-	case r := <-results:
-		return r.value, r.err
-	case <-ctx.Done():
-		return none, ctx.Err()
-	}
+	return value, failure
 }

@@ -166,8 +166,8 @@ type Target struct {
 	Sweep func(ctx context.Context, once sink.Partition, kept func(keep func([]Record) error) error) (deleted int64, err error)
 	// Order is nil unless the target is sink.Ordered.
 	Order *sink.Order
-	// Destination says where the target stores the records, or is "" if the target has no Destination method.
-	Destination string
+	// Destination and Location say where the target stores the records. Each is "" if the target has no such method.
+	Destination, Location string
 	// Interval is how long a partition that has caught up collects records for its next batch.
 	Interval time.Duration
 	// Serdes is a topology.Topic with the serdes of the records.

@@ -32,9 +32,12 @@ var (
 // A target can also have these optional methods:
 //
 //   - Validate() error: Topology.Build calls it and reports the error.
-//   - Close() error: the app calls it on shutdown.
+//   - Close() error: the app calls it on shutdown, waits for it, and fails if it fails.
 //   - Destination() string: lets a deploy notice when the sink is pointed somewhere else. Return a stable name
 //     without credentials, such as `table "totals"`.
+//   - Location() string: use it instead of Destination if the target keeps its positions among its files, and finishes
+//     those files in Close. In a new, empty location, the app continues with the next record. A deploy that leaves
+//     a location warns of unfinished files.
 //   - Interval() time.Duration: once a partition has caught up, the app waits this long between its batches. Use it if
 //     each Write has a price. A backlog is delivered without waiting.
 type Target[K, V any] interface {
@@ -86,7 +89,8 @@ type Sweeper[K, V any] interface {
 // for example because the cluster was restored from a backup that predates the sink. The app then stops instead of
 // writing the results a second time.
 type Lister interface {
-	// TopicIDs returns every TopicID for which the target has a position with the same Topic and Number as p.
+	// TopicIDs returns every TopicID for which the target has a position with the same Topic and Number as p. The app
+	// calls Position for each of them before it writes to p.
 	TopicIDs(ctx context.Context, p Partition) ([]string, error)
 }
 

@@ -12,8 +12,6 @@ import (
 type Format interface {
 	// Extension ends the name of a finished file, without the dot.
 	Extension() string
-	// Columns describes the rows. Parts only go into the same file if they were encoded with equal columns.
-	Columns() string
 	// Encode turns pointers to rows into a part of a file. An error means that the format can't hold one of the rows.
 	Encode(rows []any) (part []byte, err error)
 	// Merge writes a file with the rows of one or more parts, in order. An earlier version of the program may have encoded

@@ -11,8 +11,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"maps"
+	"path"
 	"reflect"
 	"slices"
 	"strings"
@@ -22,6 +22,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/leatlog/leat/internal/background"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology/internal/fileformat"
 	"github.com/leatlog/leat/topology/sink"
@@ -55,9 +57,11 @@ func ByDate() Option { return option(func(s *fileformat.Settings) { s.ByDate = t
 //
 // A provisional result also has "provisional":true. See [sink.Record].
 //
-// Each partition has its own files, whose names sort in record order. A file appears only once it is finished: when the
-// partition reaches [MaxBytes] or [MaxAge], or when the app stops. It never changes after that. Other programs must not
-// touch the folder .open, which holds the positions and the records of unfinished files.
+// Each partition has its own files. A file appears only once it is finished: when the partition reaches [MaxBytes] or
+// [MaxAge], when another process takes it over, or when the app stops. It never changes after that. Other programs must
+// not touch the folder .open, which holds the positions and the records of unfinished files.
+//
+// A new file's name can sort before older ones, so a program that looks for new files must list all names.
 //
 // Other programs may move or delete finished files. S3 can't rename atomically, so if the app is killed just as a file
 // appears there, it will store the same file again. A program that removes files from S3 must skip names that it has seen.
@@ -88,7 +92,8 @@ func (t target[K, V]) Write(ctx context.Context, b sink.Batch[K, V]) error {
 		folder := t.folderFor(r.Time)
 		folders[folder] = append(folders[folder], next)
 	}
-	return p.write(ctx, b.From, b.To, folders)
+	_, err := p.call(ctx, func() error { return p.write(ctx, b.From, b.To, folders) })
+	return err
 }
 
 // Only this many of an archive's partitions write a batch, or finish their files, at once. Between those steps a
@@ -98,13 +103,15 @@ const (
 	maxFinishers = 2
 )
 
+// maxTransfers is how many of a partition's files are uploaded or moved at once. A backfill has a file for each date.
+const maxTransfers = 16
+
 // archive is the part of a target that does not depend on the types of the records.
 type archive struct {
+	location string
 	settings fileformat.Settings
 	format   fileformat.Format
-	// layout is a checksum of the format and its columns.
-	layout uint32
-	store  store
+	store    store
 	// invalid is the mistake in the arguments of [To]. If there is one, the app doesn't start.
 	invalid            error
 	writers, finishers *semaphore.Weighted
@@ -115,6 +122,7 @@ type archive struct {
 
 func newArchive(location string, row reflect.Type, options []Option) *archive {
 	a := &archive{
+		location:   location,
 		settings:   fileformat.Settings{MaxBytes: 128 << 20, MaxAge: 10 * time.Minute, NewFormat: newJSONLines},
 		writers:    semaphore.NewWeighted(maxWriters),
 		finishers:  semaphore.NewWeighted(maxFinishers),
@@ -123,12 +131,12 @@ func newArchive(location string, row reflect.Type, options []Option) *archive {
 	for _, o := range options {
 		sealed.Open(&o)(&a.settings)
 	}
-	a.invalid = a.open(location, row)
+	a.invalid = a.open(row)
 	return a
 }
 
 // open chooses the format and the store. It doesn't access the location yet.
-func (a *archive) open(location string, row reflect.Type) (err error) {
+func (a *archive) open(row reflect.Type) (err error) {
 	if a.settings.MaxBytes <= 0 || a.settings.MaxAge <= 0 {
 		return fmt.Errorf("MaxBytes is %d and MaxAge is %v: use positive values", a.settings.MaxBytes, a.settings.MaxAge)
 	}
@@ -136,13 +144,15 @@ func (a *archive) open(location string, row reflect.Type) (err error) {
 	if err != nil {
 		return err
 	}
-	a.layout = crc32.ChecksumIEEE([]byte(a.format.Extension() + a.format.Columns()))
-	a.store, err = openStore(location, a.settings.MaxBytes)
+	a.store, err = openStore(a.location, a.settings.MaxBytes)
 	return err
 }
 
 // Validate is called by Topology.Build.
 func (a *archive) Validate() error { return a.invalid }
+
+// Location lets the app notice when a deploy points the archive somewhere else.
+func (a *archive) Location() string { return a.location }
 
 // Interval tells the app how long to collect records for a batch.
 func (a *archive) Interval() time.Duration {
@@ -164,53 +174,24 @@ func (a *archive) partition(id sink.Partition) *partition {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.partitions[id] == nil {
-		a.partitions[id] = &partition{archive: a, objects: objects{a.store, id.String()}}
+		a.partitions[id] = &partition{archive: a, objects: objects{a.store, id.String()}, busy: semaphore.NewWeighted(1)}
 	}
 	return a.partitions[id]
 }
 
-// Position implements [sink.Target]. Since the app calls it regularly, it also finishes the files that are due.
+// Position implements [sink.Target]. Since the app calls it regularly, it also finishes the files that are due. The app
+// also asks for the position under each of [archive.TopicIDs], which finishes the files from before a reset or a restore.
 func (a *archive) Position(ctx context.Context, id sink.Partition) (int64, error) {
 	p := a.partition(id)
-	current, err := p.finishIf(ctx, a.isDue)
-	if err != nil || p.tidy.Load() {
-		return current.position, err
-	}
-	err = errors.Join(p.sweep(ctx, current), a.finishFormer(ctx, id))
-	p.tidy.Store(err == nil)
+	current, err := p.call(ctx, func() error { return p.refresh(ctx) })
 	return current.position, err
-}
-
-// isDue reports whether a checkpoint's files must be finished before the partition accepts more records.
-func (a *archive) isDue(c checkpoint) bool {
-	age := time.Since(time.UnixMilli(c.began)).Abs() // Abs, because the clock can jump back
-	return c.size >= a.settings.MaxBytes || age >= a.settings.MaxAge || c.layout != a.layout
-}
-
-// finishFormer finishes any files that the partition left open under previous topic IDs. If a process was killed before
-// a reset or a move, nothing else would ever finish them.
-func (a *archive) finishFormer(ctx context.Context, id sink.Partition) error {
-	ids, err := a.TopicIDs(ctx, id)
-	if err != nil {
-		return err
-	}
-	for _, other := range ids {
-		if other == id.TopicID {
-			continue
-		}
-		former := a.partition(sink.Partition{Topic: id.Topic, TopicID: other, Number: id.Number})
-		if _, err := former.finishIf(ctx, func(checkpoint) bool { return true }); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // TopicIDs implements [sink.Lister].
 func (a *archive) TopicIDs(ctx context.Context, p sink.Partition) (ids []string, err error) {
-	names, err := a.store.partitions(ctx)
-	for _, name := range names {
-		rest, isTopic := strings.CutPrefix(name, p.Topic+".")
+	listed, err := a.store.List(ctx, a.store.partitionFolder(), "")
+	for _, object := range listed {
+		rest, isTopic := strings.CutPrefix(path.Base(object.Name), p.Topic+".")
 		if id, isNumber := strings.CutSuffix(rest, fmt.Sprint(".", p.Number)); isTopic && isNumber && !strings.Contains(id, ".") {
 			ids = append(ids, id)
 		}
@@ -218,16 +199,41 @@ func (a *archive) TopicIDs(ctx context.Context, p sink.Partition) (ids []string,
 	return ids, err
 }
 
-// Close finishes the files. It gives up at the first failure, so that an outage doesn't delay the app's exit once for each
-// partition. The next process will continue the remaining files. The target can be used again afterwards.
+// closePatience is how long [archive.Close] waits for a location that doesn't answer.
+const closePatience = 15 * time.Second
+
+// Close finishes the files. It has no deadline, because a run with large files would then never succeed. Instead, it gives up
+// at the first failure, or if the location stops answering. The target can be used again afterwards.
 func (a *archive) Close() error {
 	a.mu.Lock()
 	partitions := slices.Collect(maps.Values(a.partitions))
 	a.mu.Unlock()
-	group, ctx := errgroup.WithContext(context.Background())
+	ctx, giveUp := context.WithCancelCause(context.Background())
+	defer giveUp(nil)
+	defer background.Go(ctx, func(ctx context.Context) { giveUp(a.awaitSilence(ctx)) })()
+	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxFinishers)
 	for _, p := range partitions {
-		group.Go(func() error { return p.close(ctx) })
+		group.Go(func() error {
+			_, err := p.call(ctx, func() error { return p.close(ctx) })
+			return err
+		})
 	}
-	return group.Wait()
+	if group.Wait() != nil {
+		return fmt.Errorf("archive %s has unfinished files (%w): start the app again to finish them", a.location, context.Cause(ctx))
+	}
+	return nil
+}
+
+// awaitSilence returns once ctx is done, or the location has left a request unanswered for closePatience.
+func (a *archive) awaitSilence(ctx context.Context) error {
+	for pause.For(ctx, time.Second) {
+		limited, cancel := context.WithTimeout(ctx, closePatience)
+		_, err := a.store.List(limited, a.store.partitionFolder(), "")
+		cancel()
+		if errors.Is(err, context.DeadlineExceeded) {
+			return fmt.Errorf("it hasn't answered for %v", closePatience)
+		}
+	}
+	return ctx.Err()
 }

@@ -81,8 +81,8 @@ func process(ctx context.Context, to target[string, int64], batch int64) error {
 
 func expectNoObjects(t *testing.T, dir string) {
 	t.Helper()
-	left, _ := namesIn(filepath.Join(dir, privateFolder, first.String()))
-	if left = slices.DeleteFunc(left, func(name string) bool { return strings.HasPrefix(name, checkpointPrefix) }); len(left) > 0 {
+	left, _ := os.ReadDir(filepath.Join(dir, privateFolder, first.String()))
+	if left = slices.DeleteFunc(left, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), checkpointPrefix) }); len(left) > 0 {
 		t.Errorf("these objects are left: %q", left)
 	}
 }
@@ -98,7 +98,8 @@ func TestProvisionalResultsAreMarked(t *testing.T) {
 	}
 }
 
-// A process is killed, and the next one finds a topic with another id, as after a move or a reset.
+// A process is killed, and the next one finds a topic with another id, as after a move or a reset. The app then asks
+// for the position under each ID that the target lists.
 func TestFileOfAFormerTopicIsFinished(t *testing.T) {
 	for name, open := range destinations {
 		t.Run(name, func(t *testing.T) {
@@ -113,7 +114,7 @@ func TestFileOfAFormerTopicIsFinished(t *testing.T) {
 			if ids, err := next.TopicIDs(t.Context(), second); !slices.Equal(ids, []string{first.TopicID}) || err != nil {
 				t.Errorf("the ids are %q, %v", ids, err)
 			}
-			if position, err := next.Position(t.Context(), second); position != 0 || err != nil {
+			if position, err := next.Position(t.Context(), first); position != 1 || err != nil {
 				t.Errorf("the position is %d, %v", position, err)
 			}
 			if files := take(t, dir); len(files) != 1 || !strings.Contains(files[0], first.String()) {
@@ -177,7 +178,7 @@ func TestOneFileForEachDate(t *testing.T) {
 	for i, end := range ends[1:] {
 		must(t, to.Write(t.Context(), numbers(ends[i], end)))
 	}
-	if names, _ := namesIn(filepath.Join(dir, privateFolder, first.String())); len(names) != 4 {
+	if names, _ := os.ReadDir(filepath.Join(dir, privateFolder, first.String())); len(names) != 4 {
 		t.Errorf("want a checkpoint and three chunks, got %q", names)
 	}
 	must(t, to.Close())
@@ -274,7 +275,7 @@ func TestFinishingOutlastsACall(t *testing.T) {
 		failures := 0
 		for ; failures < 10; failures++ {
 			ctx, cancel := context.WithTimeout(t.Context(), 65*time.Second)
-			_, err := to.partition(first).finishIf(ctx, to.isDue)
+			_, err := to.Position(ctx, first)
 			cancel()
 			if err == nil {
 				break
@@ -292,7 +293,7 @@ func TestDamagedChunkIsAnError(t *testing.T) {
 		to := newTarget(dir)
 		must(t, to.Write(t.Context(), numbers(0, 1)))
 		p := to.partition(first)
-		must(t, damage(filepath.Join(dir, p.path(p.seen.Load().head))))
+		must(t, damage(filepath.Join(dir, p.path(p.seen.head))))
 		for _, err := range []error{to.Write(t.Context(), numbers(1, 2)), to.Close()} {
 			if err == nil || !strings.Contains(err.Error(), "restore it") {
 				t.Errorf("got %v", err)

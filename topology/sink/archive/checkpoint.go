@@ -18,9 +18,8 @@ type checkpoint struct {
 	// unfinished files, and the remaining fields are then zero.
 	head      string
 	assembled bool
-	// size counts the bytes of the chunks' parts, and layout is the [archive.layout] with which they were encoded.
-	size   int64
-	layout uint32
+	// size counts the bytes of the chunks' parts.
+	size int64
 	// began is when the first chunk was written, in milliseconds since the Unix epoch.
 	began int64
 }
@@ -28,7 +27,7 @@ type checkpoint struct {
 const (
 	checkpointPrefix = "position="
 	// checkpointFormat also identifies the format of chunks and manifests, so change it if you change them incompatibly.
-	checkpointFormat = checkpointPrefix + "%d,from=%d,assembled=%t,size=%d,layout=%d,began=%d"
+	checkpointFormat = checkpointPrefix + "%d,from=%d,assembled=%t,size=%d,began=%d"
 	headSeparator    = ",head="
 )
 
@@ -38,12 +37,12 @@ func emptyAt(position int64) checkpoint { return checkpoint{from: position, posi
 func (c checkpoint) isEmpty() bool { return c.head == "" }
 
 func (c checkpoint) String() string {
-	return fmt.Sprintf(checkpointFormat, c.position, c.from, c.assembled, c.size, c.layout, c.began) + headSeparator + c.head
+	return fmt.Sprintf(checkpointFormat, c.position, c.from, c.assembled, c.size, c.began) + headSeparator + c.head
 }
 
 func parseCheckpoint(text string) (c checkpoint, err error) {
 	_, c.head, _ = strings.Cut(text, headSeparator)
-	_, err = fmt.Sscanf(text, checkpointFormat, &c.position, &c.from, &c.assembled, &c.size, &c.layout, &c.began)
+	_, err = fmt.Sscanf(text, checkpointFormat, &c.position, &c.from, &c.assembled, &c.size, &c.began)
 	if err != nil || c.String() != text {
 		return c, fmt.Errorf("the checkpoint %.200q is damaged, or a later version of Leat wrote it", text)
 	}
@@ -81,11 +80,8 @@ func (o objects) path(name string) string { return privateFolder + o.partition +
 // objectPrefix begins the names of the objects for the files that start at a position. The prefixes sort by position.
 func objectPrefix(from int64) string { return fmt.Sprintf("%020d.", from) }
 
-// create stores an object for the unfinished files of c.
-func (o objects) create(ctx context.Context, c checkpoint, content *io.SectionReader) (name string, err error) {
-	name = objectPrefix(c.from) + rand.Text()
-	return name, o.store.Create(ctx, o.path(name), content)
-}
+// newName returns an unused name for an object that belongs to the unfinished files of c.
+func (c checkpoint) newName() string { return objectPrefix(c.from) + rand.Text() }
 
 // encode stores a chunk or a manifest for the unfinished files of c.
 func (o objects) encode(ctx context.Context, c checkpoint, value any) (name string, err error) {
@@ -93,7 +89,8 @@ func (o objects) encode(ctx context.Context, c checkpoint, value any) (name stri
 	if err := gob.NewEncoder(&data).Encode(value); err != nil {
 		return "", err
 	}
-	return o.create(ctx, c, sectionOf(data.Bytes()))
+	name = c.newName()
+	return name, o.store.Create(ctx, o.path(name), sectionOf(data.Bytes()))
 }
 
 func sectionOf(data []byte) *io.SectionReader {

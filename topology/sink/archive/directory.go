@@ -62,27 +62,27 @@ func (d directory) Move(_ context.Context, from, to string) error {
 
 func (d directory) load(ctx context.Context, partition string) (checkpoint, error) {
 	private := d.path(privateFolder, partition)
-	names, err := namesIn(private)
+	entries, err := os.ReadDir(private)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err = d.createPartition(private); err == nil {
-			names, err = namesIn(private)
+			entries, err = os.ReadDir(private)
 		}
 	}
 	if err != nil {
 		return checkpoint{}, err
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, checkpointPrefix) })
-	if len(names) != 1 { // a listing is not atomic, so this can also happen during a commit of another process
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), checkpointPrefix) })
+	if len(entries) != 1 { // a listing is not atomic, so this can also happen during a commit of another process
 		return checkpoint{}, fmt.Errorf("directory %s has %d files %s*: if that persists, restore the one that it must have",
-			private, len(names), checkpointPrefix)
+			private, len(entries), checkpointPrefix)
 	}
 	if err := durable.SyncDir(private); err != nil { // the process that renamed the checkpoint may have died before syncing
 		return checkpoint{}, err
 	}
-	if old, ok := parseV02(names[0]); ok {
+	if old, ok := parseV02(entries[0].Name()); ok {
 		return old.convert(ctx, d, partition)
 	}
-	return parseCheckpoint(names[0])
+	return parseCheckpoint(entries[0].Name())
 }
 
 // createPartition atomically creates a partition's directory with its first checkpoint. This is safe against races,
@@ -113,24 +113,9 @@ func (d directory) swap(_ context.Context, partition, old, next string) error {
 	return durable.SyncDir(d.path(privateFolder, partition))
 }
 
-func (d directory) partitions(context.Context) ([]string, error) {
-	names, err := namesIn(d.path(privateFolder))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return names, err
-}
+func (directory) partitionFolder() string { return privateFolder }
 
-// interval limits how often a small chunk is rewritten.
-func (directory) interval() time.Duration { return 100 * time.Millisecond }
+// interval limits the cost of a trickle of records, because each batch rewrites a small chunk and syncs four times.
+func (directory) interval() time.Duration { return time.Second }
 
 func (d directory) scratchDir() string { return d.path(privateFolder) }
-
-func namesIn(dir string) ([]string, error) {
-	file, err := os.Open(dir)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	return file.Readdirnames(0)
-}

@@ -6,18 +6,17 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"slices"
 
-	"github.com/leatlog/leat/internal/plan"
+	"golang.org/x/sync/errgroup"
+
 	"github.com/leatlog/leat/topology/internal/fileformat"
 	"github.com/leatlog/leat/topology/sink"
 )
 
 // finishIf finishes the partition's files if they are due or already assembled, and returns the resulting checkpoint.
-//
-// Large files can take longer than the app allows for one call. If each attempt started over, they would never be
-// finished. So the work continues when ctx ends, and the next call waits for it.
 func (p *partition) finishIf(ctx context.Context, isDue func(checkpoint) bool) (checkpoint, error) {
 	for {
 		c, err := p.load(ctx)
@@ -27,21 +26,15 @@ func (p *partition) finishIf(ctx context.Context, isDue func(checkpoint) bool) (
 		if !c.assembled && !isDue(c) {
 			return c, nil
 		}
-		finished := p.finishing.DoChan("", func() (any, error) { return nil, p.finish(context.WithoutCancel(ctx), c) })
-		select {
-		case result := <-finished:
-			if result.Err != nil && !errors.Is(result.Err, sink.ErrFenced) {
-				return c, result.Err
-			}
-		case <-ctx.Done():
-			return c, fmt.Errorf("files with %d bytes are still being finished: %w", c.size, ctx.Err())
+		// If each of the app's timeouts made the work start over, large files would never be finished.
+		if err := p.finish(context.WithoutCancel(ctx), c); err != nil && !errors.Is(err, sink.ErrFenced) {
+			return c, err
 		}
 	}
 }
 
 // finish takes the files of c through their remaining phases.
 func (p *partition) finish(ctx context.Context, c checkpoint) (err error) {
-	defer plan.Catch(&err) // a format may panic on a damaged part
 	if err := p.archive.finishers.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -79,25 +72,33 @@ func (p *partition) assemble(ctx context.Context, c checkpoint) (head string, er
 	}
 
 	files := manifest{}
-	var created []string
-	defer func() {
-		if err != nil { // don't let failed attempts pile up on a full disk
-			err = errors.Join(err, p.store.Delete(ctx, created))
-		}
-	}()
+	contents := map[string]*io.SectionReader{}
 	for folder, parts := range folders {
-		content, err := scratch.add(func(file io.Writer) error { return format.Merge(file, parts) })
-		if err != nil {
-			return "", err
-		}
-		name, err := p.create(ctx, c, content)
-		if err != nil {
-			return "", err
-		}
-		created = append(created, p.path(name))
+		name := c.newName()
 		files[name] = folder + p.publicName(c, extension)
+		contents[p.path(name)], err = scratch.add(func(file io.Writer) error { return format.Merge(file, parts) })
+		if err != nil {
+			return "", err
+		}
 	}
-	return p.encode(ctx, c, files)
+	err = transferAll(ctx, contents, p.store.Create)
+	if err == nil {
+		head, err = p.encode(ctx, c, files)
+	}
+	if err != nil { // don't let failed attempts pile up on a full disk
+		return "", errors.Join(err, p.store.Delete(ctx, slices.Collect(maps.Keys(contents))))
+	}
+	return head, nil
+}
+
+// transferAll calls transfer for each file, several at a time. The first failure cancels the other calls.
+func transferAll[T any](ctx context.Context, files map[string]T, transfer func(context.Context, string, T) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxTransfers)
+	for name, file := range files {
+		group.Go(func() error { return transfer(ctx, name, file) })
+	}
+	return group.Wait()
 }
 
 // download copies the parts of c to scratch, one chunk at a time. It returns each folder's parts in record order.
@@ -144,10 +145,14 @@ func (p *partition) publish(ctx context.Context, c checkpoint) error {
 	if _, err := p.decode(ctx, c, c.head, &files); err != nil {
 		return err
 	}
-	for private, public := range files {
-		if err := p.store.Move(ctx, p.path(private), public); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := transferAll(ctx, files, func(ctx context.Context, private, public string) error {
+		if err := p.store.Move(ctx, p.path(private), public); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	next := emptyAt(c.position)
 	if err := p.commit(ctx, c, next); err != nil {

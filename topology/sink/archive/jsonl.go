@@ -16,9 +16,6 @@ func newJSONLines(reflect.Type) (fileformat.Format, error) { return jsonLines{},
 
 func (jsonLines) Extension() string { return "jsonl" }
 
-// Columns is empty, because the lines of one file may differ in their fields.
-func (jsonLines) Columns() string { return "" }
-
 func (jsonLines) Encode(rows []any) ([]byte, error) {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/gob"
 	"errors"
@@ -9,11 +10,12 @@ import (
 	"io/fs"
 	"path"
 	"strings"
-	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/singleflight"
+	"golang.org/x/sync/semaphore"
 
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -39,11 +41,49 @@ import (
 type partition struct {
 	objects
 	archive *archive
-	// seen is the checkpoint that this process has read or written last.
-	seen atomic.Pointer[checkpoint]
-	// tidy is set once this process has cleaned up after its predecessors.
-	tidy      atomic.Bool
-	finishing singleflight.Group
+	// busy guards the remaining fields; see [partition.call].
+	busy *semaphore.Weighted
+	// seen is the last checkpoint that this process has read or written, and own is the last one that it has written or adopted.
+	seen, own checkpoint
+}
+
+// call runs work after all earlier calls have ended, and returns the last checkpoint that it has seen.
+//
+// If ctx ends first, call returns and the work continues. A network file system can hang for ever, and finishing large
+// files can take longer than the app allows for one call. To the protocol, such work is just a suspended process.
+func (p *partition) call(ctx context.Context, work func() error) (checkpoint, error) {
+	seen, err := bucket.UnlessDone(ctx, func() (_ checkpoint, err error) {
+		defer plan.Catch(&err) // a format runs the user's marshalers, and may panic on a damaged part
+		if err := p.busy.Acquire(ctx, 1); err != nil {
+			return checkpoint{}, err
+		}
+		defer p.busy.Release(1)
+		err = work()
+		return p.seen, err
+	})
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("%s doesn't answer, or large files are still being finished: %w", p.archive.location, err)
+	}
+	return seen, err
+}
+
+// refresh reads the checkpoint, and finishes the files if they are due. It also cleans up once after another process.
+func (p *partition) refresh(ctx context.Context) error {
+	current, err := p.finishIf(ctx, p.isDue)
+	if err != nil || current == p.own {
+		return err
+	}
+	p.own = current // it is empty, because another process's files are always due
+	return p.sweep(ctx, current)
+}
+
+// isDue reports whether a checkpoint's files must be finished before the partition accepts more records.
+//
+// A process never continues another one's files. That process may have used another format or other columns, or nobody
+// may ever write to its partition again.
+func (p *partition) isDue(c checkpoint) bool {
+	age := time.Since(time.UnixMilli(c.began)).Abs() // Abs, because the clock can jump back
+	return c != p.own || c.size >= p.archive.settings.MaxBytes || age >= p.archive.settings.MaxAge
 }
 
 // minChunkBytes is the size up to which a chunk is rewritten to include the next batch. Otherwise, an hour of small
@@ -52,7 +92,7 @@ const minChunkBytes = 256 << 10
 
 // write stores a batch, whose rows are grouped by their folder.
 func (p *partition) write(ctx context.Context, from, to int64, folders map[string][]any) error {
-	current, err := p.finishIf(ctx, p.archive.isDue)
+	current, err := p.finishIf(ctx, p.isDue)
 	if err != nil {
 		return err
 	}
@@ -80,7 +120,6 @@ func (p *partition) collect(ctx context.Context, current, next checkpoint, folde
 	head := chunk{Extension: p.archive.format.Extension()}
 	if current.isEmpty() {
 		next.began = time.Now().UnixMilli()
-		next.layout = p.archive.layout
 	} else if size, err := p.decode(ctx, current, current.head, &head); err != nil {
 		return err
 	} else if size >= minChunkBytes {
@@ -109,20 +148,20 @@ func (p *partition) collect(ctx context.Context, current, next checkpoint, folde
 	return p.store.Delete(ctx, []string{p.path(current.head)})
 }
 
-// close finishes the files, unless another process has continued them.
+// close finishes the files, unless another process has taken over.
 func (p *partition) close(ctx context.Context) error {
-	last := p.seen.Load()
-	if last == nil || last.isEmpty() {
+	last := p.seen
+	if last.isEmpty() {
 		return nil
 	}
-	_, err := p.finishIf(ctx, func(c checkpoint) bool { return c == *last })
+	_, err := p.finishIf(ctx, func(c checkpoint) bool { return c == last })
 	return err
 }
 
 func (p *partition) load(ctx context.Context) (checkpoint, error) {
 	c, err := p.store.load(ctx, p.partition)
 	if err == nil {
-		p.seen.Store(&c)
+		p.seen = c
 	}
 	return c, err
 }
@@ -131,7 +170,8 @@ func (p *partition) load(ctx context.Context) (checkpoint, error) {
 func (p *partition) commit(ctx context.Context, current, next checkpoint) error {
 	err := p.store.swap(ctx, p.partition, current.String(), next.String())
 	if err == nil {
-		p.seen.Store(&next)
+		p.seen = next
+		p.own = next
 	}
 	return err
 }
@@ -141,8 +181,8 @@ func (p *partition) commit(ctx context.Context, current, next checkpoint) error 
 func (p *partition) decode(ctx context.Context, c checkpoint, name string, into any) (size int, err error) {
 	data, err := p.store.ReadAll(ctx, p.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := p.checkUnchanged(ctx, c); err != nil {
-			return 0, err
+		if current, err := p.store.load(ctx, p.partition); err != nil || current != c {
+			return 0, cmp.Or(err, sink.ErrFenced)
 		}
 	} else if err != nil {
 		return 0, err
@@ -154,15 +194,6 @@ func (p *partition) decode(ctx context.Context, c checkpoint, name string, into 
 		return 0, fmt.Errorf("%s holds unfinished records, but is missing or damaged (%v): restore it", p.path(name), err)
 	}
 	return len(data), nil
-}
-
-// checkUnchanged returns [sink.ErrFenced] unless c is still the checkpoint.
-func (p *partition) checkUnchanged(ctx context.Context, c checkpoint) error {
-	current, err := p.store.load(ctx, p.partition)
-	if err == nil && current != c {
-		return sink.ErrFenced
-	}
-	return err
 }
 
 // sweep deletes the objects for the files before c.from, which have all been published. That includes whatever crashed or

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"path"
 	"time"
 
 	"github.com/leatlog/leat/internal/bucket"
@@ -26,8 +25,8 @@ type store interface {
 	load(ctx context.Context, partition string) (checkpoint, error)
 	// swap replaces the text of a partition's checkpoint atomically. If that text isn't old, it returns [sink.ErrFenced].
 	swap(ctx context.Context, partition, old, next string) error
-	// partitions lists the partitions that have a checkpoint, possibly among other names.
-	partitions(ctx context.Context) ([]string, error)
+	// partitionFolder has an entry for each partition with a checkpoint, possibly among other names.
+	partitionFolder() string
 
 	// interval is the time between two small batches of a partition.
 	interval() time.Duration
@@ -86,13 +85,7 @@ func (s objectStore) swap(ctx context.Context, partition, old, next string) erro
 	return err
 }
 
-func (s objectStore) partitions(ctx context.Context) (names []string, err error) {
-	listed, err := s.List(ctx, checkpointFolder, "")
-	for _, object := range listed {
-		names = append(names, path.Base(object.Name))
-	}
-	return names, err
-}
+func (objectStore) partitionFolder() string { return checkpointFolder }
 
 // interval is long, because S3 charges for each of a batch's two uploads.
 func (objectStore) interval() time.Duration { return 5 * time.Second }

@@ -18,12 +18,12 @@ type destination func(dir string, step func() error, options ...Option) target[s
 var destinations = map[string]destination{
 	"directory": func(dir string, step func() error, options ...Option) target[string, int64] {
 		to := newTarget(dir, options...)
-		to.store = steppingStore{to.store, step}
+		to.store = steppingStore{to.store, step, make(chan struct{}, 1)}
 		return to
 	},
 	"bucket": func(dir string, step func() error, options ...Option) target[string, int64] {
 		to := newTarget(dir, options...)
-		to.store = steppingStore{objectStore{fakeBucket{bucket.Directory(dir)}}, step}
+		to.store = steppingStore{objectStore{fakeBucket{bucket.Directory(dir)}}, step, make(chan struct{}, 1)}
 		return to
 	},
 }
@@ -31,9 +31,13 @@ var destinations = map[string]destination{
 type steppingStore struct {
 	store
 	step func() error
+	// busy admits one change at a time, so that no other change is half done during a step.
+	busy chan struct{}
 }
 
 func (s steppingStore) run(ctx context.Context, access func() error) error {
+	s.busy <- struct{}{}
+	defer func() { <-s.busy }()
 	if err := cmp.Or(s.step(), ctx.Err()); err != nil {
 		return err
 	}
@@ -52,6 +56,9 @@ func (s steppingStore) ReadAll(ctx context.Context, name string) ([]byte, error)
 }
 
 func (s steppingStore) List(ctx context.Context, folder, after string) ([]bucket.Object, error) {
+	if folder == s.partitionFolder() { // Close sends this request by the clock, so it can't be a step
+		return s.store.List(ctx, folder, after)
+	}
 	if err := s.step(); err != nil {
 		return nil, err
 	}

@@ -56,8 +56,8 @@ func (c checkpointV02) assemble(ctx context.Context, d directory, o objects, nex
 		if _, err := file.ReadAt(make([]byte, 1), c.size-1); err != nil {
 			return "", fmt.Errorf("file %s must have %d bytes (%w): restore it", file.Name(), c.size, err)
 		}
-		name, err = o.create(ctx, next, io.NewSectionReader(file, 0, c.size))
-		if err != nil {
+		name = next.newName()
+		if err := d.Create(ctx, o.path(name), io.NewSectionReader(file, 0, c.size)); err != nil {
 			return "", err
 		}
 	}

@@ -178,7 +178,7 @@ func (w *writer) writeOne(ctx context.Context, r plan.Record, to int64) error {
 			w.reportStreak()
 			return w.drop(ctx, r, to, err)
 		default:
-			return fmt.Errorf("%w: change the target, or give the sink topology.OnError with DeadLetter or Skip", err)
+			return fmt.Errorf("%w: change the target or the program, or give the sink topology.OnError with DeadLetter or Skip", err)
 		}
 	}
 	return ctx.Err()

@@ -77,6 +77,12 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 	} else if now != w.metadata {
 		return 0, errOvertaken
 	}
+	if relocated, err := w.isRelocated(ctx, position); err != nil {
+		return 0, err
+	} else if relocated {
+		w.branch(w.committed, checkpoint.SinkPosition{})
+		return w.committed, w.checkOthers(ctx, true) // the sink may have written to this location before
+	}
 	if err := w.checkOthers(ctx, followsRestore); err != nil {
 		return 0, err
 	}
@@ -95,14 +101,34 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 			return 0, err
 		}
 	}
-	m := &w.metadata
-	*m = checkpoint.Sink{
-		Topic: m.Topic, Limit: shared, Branch: "-" + rand.Text()[:8], Begin: shared, Others: m.Others + 1, Former: m.Reached(position),
-		RestoredTo: m.RestoredTo, ConflictsEnd: min(m.ConflictsEnd, shared),
-	}
-	w.id.TopicID = m.ID()
+	w.branch(shared, w.metadata.Reached(position))
+	w.metadata.Others++
 	return shared, nil
 }
+
+// branch makes the target keep its position under a new ID, under which it receives the records from begin on.
+func (w *writer) branch(begin int64, former checkpoint.SinkPosition) {
+	m := &w.metadata
+	*m = checkpoint.Sink{
+		Topic: m.Topic, Limit: begin, Branch: "-" + rand.Text()[:8], Begin: begin, Others: m.Others, Former: former,
+		RestoredTo: m.RestoredTo, ConflictsEnd: min(m.ConflictsEnd, begin),
+	}
+	w.id.TopicID = m.ID()
+}
+
+// isRelocated reports whether the target has no position because the partition's records went to another location so far.
+// If the location is the same, the target has lost its records, and must receive them again.
+func (w *writer) isRelocated(ctx context.Context, position int64) (bool, error) {
+	if w.Target.Location == "" || position != w.metadata.Begin || w.committed == 0 {
+		return false, nil
+	}
+	note, err := plantopic.LastNote(ctx, w.cfg.Client, w.cfg.App, w.locationKey())
+	return note.Value != "" && note.Value != w.Target.Location, err
+}
+
+// locationKey identifies the note in the plan topic that says where the partition was last written. The checkpoint can't
+// hold that, because Leat 0.2 refuses unknown fields during a rolling upgrade.
+func (w *writer) locationKey() string { return fmt.Sprintf("%s/location/%s", w.cfg.App, w.partition) }
 
 // sharedUntil returns the offset up to which the target and the topic are known to agree, given the target's position.
 func (w *writer) sharedUntil(ctx context.Context, position int64) (int64, error) {
@@ -146,7 +172,7 @@ func (w *writer) checkFormer(ctx context.Context) error {
 
 // checkOthers fails the app if the target holds this sink's records under a topic ID that the cluster doesn't know.
 // Either this is a different cluster, or it was restored from a backup that predates the sink or a reset.
-func (w *writer) checkOthers(ctx context.Context, followsRestore bool) error {
+func (w *writer) checkOthers(ctx context.Context, expectsOthers bool) error {
 	if w.Target.TopicIDs == nil {
 		return nil
 	}
@@ -167,7 +193,7 @@ func (w *writer) checkOthers(ctx context.Context, followsRestore bool) error {
 		}
 	}
 	isSuccessor := w.metadata.Limit == 0 && (w.replaced || w.cfg.Startup.IsRenewed(w.partition.Topic))
-	if err == nil && others > w.metadata.Others && !isSuccessor && !followsRestore {
+	if err == nil && others > w.metadata.Others && !isSuccessor && !expectsOthers {
 		err = w.accept(lost, "the target has received records from this sink that the cluster knows nothing about: "+
 			"it is another cluster, or was restored from a backup that predates the sink or a reset, "+
 			"so the target could receive results twice", "to write the results regardless of what the target already has")

@@ -28,7 +28,7 @@ import (
 const (
 	// assignInterval is how often the sinks check for changes in the task assignment.
 	assignInterval = 100 * time.Millisecond
-	// drainTimeout is how long a stopping app waits for its targets.
+	// drainTimeout is how long a stopping app waits for its targets to receive their records.
 	drainTimeout = 5 * time.Second
 	// measureTimeout limits the lookup of the sink topics' end offsets, and each attempt to trim one.
 	measureTimeout = 5 * time.Second
@@ -93,7 +93,11 @@ func (s *Sinks) Close() error {
 		if t.letters != nil {
 			t.letters.Close()
 		}
+		slow := time.AfterFunc(drainTimeout, func() {
+			s.cfg.Monitor.Log.Warn().Str("sink", t.Operator).Msg("the app will stop once the sink's target has finished its work")
+		})
 		failed = append(failed, t.Target.Close())
+		slow.Stop()
 	}
 	return errors.Join(failed...)
 }

@@ -231,7 +231,10 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 	w.repeat = repeat{until: w.metadata.Order.Sending}
 	w.opened = true
 	w.beyondEnd = false
-	return topic, w.commit(ctx)
+	if err := w.commit(ctx); err != nil || w.Target.Location == "" {
+		return topic, err
+	}
+	return topic, plantopic.Write(ctx, w.cfg.Client, w.cfg.App, w.locationKey(), []byte(w.Target.Location), w.cfg.Now())
 }
 
 // stored returns the position that the target has.

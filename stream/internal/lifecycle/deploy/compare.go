@@ -194,7 +194,12 @@ func (c *comparison) repartitions() {
 		}
 	}
 	for _, was := range c.old.Repartitions {
-		if find(c.new.Repartitions, was.Topic) == nil {
+		now := find(c.new.Repartitions, was.Topic)
+		if was.Location != "" && (now == nil || now.Location != was.Location) {
+			c.add(Warning, was.Operator, "", fmt.Sprintf("it no longer writes to %s, and the results there aren't copied", was.Location),
+				"if a process of the previous program is killed or fails, it can leave unfinished files there: run that program once more to finish them")
+		}
+		if now == nil {
 			rename := "keep its previous name with Formerly"
 			if was.Role == "sink" {
 				rename = "keep its previous name"

@@ -121,6 +121,9 @@ type ManifestTopic struct {
 	LoadFirst bool `json:"load_first,omitempty"`
 	// Destination says where a sink's target stores the records, such as `table "totals"`. It is "" if unknown.
 	Destination string `json:"destination,omitempty"`
+	// Location is where an archive keeps its files. Unlike a new Destination, a new location receives no earlier rows, so
+	// it isn't part of the program's structure.
+	Location string `json:"location,omitempty"`
 	// Feed is the name of the [plan.Feed] that writes an input, or "".
 	Feed string `json:"feed,omitempty"`
 	// FillsTable is set if the feed comes from TableFromSource. The table's store then has the same name as the feed.
@@ -262,6 +265,7 @@ func (d draft) addTopic(t plan.Topic, operator, role string, partitions map[stri
 	switch {
 	case t.Target != nil:
 		topic.Destination = t.Target.Destination
+		topic.Location = t.Target.Location
 		list = &d.Repartitions
 	case t.Internal:
 		list = &d.Repartitions

@@ -59,8 +59,6 @@ func newFormat(row reflect.Type) (fileformat.Format, error) {
 
 func (format) Extension() string { return "parquet" }
 
-func (f format) Columns() string { return f.schema.String() }
-
 // newWriter returns a writer with the page format and encoding that even old readers understand. Page headers omit
 // their statistics, which would repeat large values in full. The file's index still has them.
 func newWriter(file io.Writer, schema *parquet.Schema) *parquet.Writer {
