@@ -129,7 +129,7 @@ func (t typedTarget[K, V]) decode(raw *plan.Record) (sink.Record[K, V], error) {
 		return sink.Record[K, V]{}, fmt.Errorf("%w: %w", sink.ErrRejected, err)
 	}
 	return sink.Record[K, V]{
-		Key: r.Key, Value: r.Value, Null: !r.HasValue(), Time: r.Time, Offset: raw.Offset,
+		Key: r.Key, Value: r.Value, Null: !r.HasValue(), NullKey: !r.HasKey(), Time: r.Time, Offset: raw.Offset,
 		Provisional: plan.IsProvisional(raw.Headers),
 	}, nil
 }

@@ -161,6 +161,8 @@ type Record[K, V any] struct {
 	Value V
 	// Null reports whether the value is null, which deletes the key from a table. Value is then a zero value.
 	Null bool
+	// NullKey reports whether the key is null. Key is then a zero value.
+	NullKey bool
 	// Provisional reports whether the record is the result of a window that was still open when the input ended. A later
 	// run will write the same key again. A target that appends records must either store this flag or implement
 	// [FinalOnly].

@@ -55,7 +55,8 @@ func ByDate() Option { return option(func(s *fileformat.Settings) { s.ByDate = t
 //
 //	{"id":"shop-orders-sink.Zl0xJ6nKQ0Sx1uV9c2b7Aw.0.17","time":"2026-01-02T15:04:05Z","key":"anna","value":{"total":3}}
 //
-// A provisional result also has "provisional":true. See [sink.Record].
+// A provisional result also has "provisional":true. See [sink.Record]. A null key or value is null. A record that JSON
+// can't hold is rejected, for example if a string isn't valid UTF-8 or a year is after 9999.
 //
 // Each partition has its own files. A file appears only once it is finished: when the partition reaches [MaxBytes] or
 // [MaxAge], when another process takes it over, or when the app stops. It never changes after that. Other programs must
@@ -73,7 +74,7 @@ func To[K, V any](location string, options ...Option) sink.Target[K, V] {
 type row[K, V any] struct {
 	ID          string    `json:"id"`
 	Time        time.Time `json:"time"`
-	Key         K         `json:"key"`
+	Key         *K        `json:"key"`
 	Value       *V        `json:"value"`
 	Provisional bool      `json:"provisional,omitempty"`
 }
@@ -85,7 +86,10 @@ func (t target[K, V]) Write(ctx context.Context, b sink.Batch[K, V]) error {
 	p := t.partition(b.Partition)
 	folders := map[string][]any{}
 	for _, r := range b.Records {
-		next := &row[K, V]{ID: fmt.Sprintf("%s.%d", p.partition, r.Offset), Time: r.Time, Key: r.Key, Provisional: r.Provisional}
+		next := &row[K, V]{ID: fmt.Sprintf("%s.%d", p.partition, r.Offset), Time: r.Time, Provisional: r.Provisional}
+		if !r.NullKey {
+			next.Key = &r.Key
+		}
 		if !r.Null {
 			next.Value = &r.Value
 		}

@@ -2,7 +2,8 @@ package archive
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"io"
 	"reflect"
 
@@ -18,9 +19,9 @@ func (jsonLines) Extension() string { return "jsonl" }
 
 func (jsonLines) Encode(rows []any) ([]byte, error) {
 	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
+	encoder := jsontext.NewEncoder(&text, fileformat.JSONOptions)
 	for _, r := range rows {
-		if err := encoder.Encode(r); err != nil {
+		if err := jsonv2.MarshalEncode(encoder, r); err != nil {
 			return nil, err
 		}
 	}

@@ -57,6 +57,10 @@ type order struct {
 	Huge     *big.Int         `json:"huge"`
 	Raw      json.RawMessage  `json:"raw"`
 	Bytes    []byte           `json:"bytes"`
+	Props    map[string]any   `json:"props"`
+	Day      date             `json:"day"`
+	Unset    time.Time        `json:"unset,omitzero"`
+	Window   serde.Window     `json:"window"`
 }
 
 type customer struct {
@@ -79,6 +83,7 @@ func newRecord(n int64) *topology.Record[int64, *order] {
 	o := &order{
 		N: n, Customer: customer{Name: fmt.Sprint("Zoë ", n)}, Even: n%2 == 0, Half: float64(n) / 2, Large: math.MaxUint64,
 		Huge: new(big.Int).Lsh(big.NewInt(n), 70), Raw: fmt.Appendf(nil, `{"n":%d}`, n),
+		Day: date{at}, Window: serde.Window{Start: n, End: n + 1},
 	}
 	switch n % 4 {
 	case 0:
@@ -86,6 +91,7 @@ func newRecord(n int64) *topology.Record[int64, *order] {
 		o.Grid = [][]int8{{1, -2}, {}, nil, {3}}
 		o.Counts = map[string]int32{"x": 1, "y": 0}
 		o.Paid = new(at.Add(time.Duration(n) * time.Microsecond).In(time.FixedZone("", 3600)))
+		o.Props = map[string]any{"list": []any{"a", true}, "none": nil}
 		o.Bytes = []byte{0, 255}
 		o.Customer.Address = &address{City: "Oslo"}
 	case 1:

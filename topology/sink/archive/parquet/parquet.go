@@ -4,11 +4,9 @@ package parquet
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"io"
 	"reflect"
-	"slices"
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress"
@@ -24,19 +22,25 @@ import (
 //	bool, float32, float64         BOOLEAN, FLOAT, DOUBLE
 //	uint, uint64                   unsigned INT64
 //	other integers                 INT64, so a time.Duration is in nanoseconds
-//	time.Time                      TIMESTAMP in UTC, truncated to microseconds
+//	time.Time, a window's bounds   TIMESTAMP in UTC, truncated to microseconds
 //	string, has MarshalText        STRING
 //	has only MarshalJSON           JSON
 //	[]byte, [N]byte                BYTE_ARRAY
 //	other slices and arrays        LIST
-//	map                            MAP; its keys must be strings or integers
+//	map                            MAP
 //	struct                         a group of the fields that encoding/json writes, with the same names
 //
-// A pointer has the column of the type that it points to. A nil pointer, slice or map is null.
+// A pointer has the column of the type that it points to. Types without a fixed set of columns are stored as JSON:
+// interfaces, the point at which a type contains itself, maps whose keys have a marshal method, empty structs, and structs
+// with names that differ only in case or with an "embed" map.
 //
-// Topology.Build refuses any other type, such as an interface, a recursive type or a struct without exported fields. To
-// leave a field out, tag it `json:"-"`. A record is rejected if a string isn't valid UTF-8, because that would make the whole
-// file unreadable. If a deploy changes the columns, the new version begins new files.
+// Each column holds what the record's JSON holds. So MarshalJSON takes precedence over MarshalText, and a field is null if
+// its JSON is null or if omitempty or omitzero leaves it out. A record without valid JSON is rejected, except that a
+// float32 or float64 may be NaN or infinite.
+//
+// Topology.Build refuses channels, functions and complex numbers. It also refuses types whose JSON would lose their
+// content: a struct whose fields are all unexported, and a map value, such as a big.Int, whose marshal method needs a
+// pointer. To leave a field out, tag it `json:"-"`. If a deploy changes the columns, the new version begins new files.
 func Format() archive.Option {
 	var option archive.Option
 	*sealed.Edit(&option) = func(s *fileformat.Settings) { s.NewFormat = newFormat }
@@ -44,17 +48,14 @@ func Format() archive.Option {
 }
 
 // format implements [fileformat.Format]. Each part is an uncompressed Parquet file, so it carries its own schema.
-type format struct {
-	schema *parquet.Schema
-	root   column
-}
+type format struct{ schema *parquet.Schema }
 
 func newFormat(row reflect.Type) (fileformat.Format, error) {
-	root, err := new(builder).group(row, place{})
+	root, err := group(row, place{})
 	if err != nil {
 		return nil, err
 	}
-	return format{schema: parquet.NewSchema("record", root.node), root: root}, nil
+	return format{parquet.NewSchema("record", root)}, nil
 }
 
 func (format) Extension() string { return "parquet" }
@@ -68,15 +69,12 @@ func newWriter(file io.Writer, schema *parquet.Schema) *parquet.Writer {
 func (f format) Encode(rows []any) ([]byte, error) {
 	var part bytes.Buffer
 	writer := newWriter(&part, f.schema)
-	var values parquet.Row
+	var builder rowBuilder
 	for _, r := range rows {
-		var err error
-		values, err = f.root.add(values[:0], reflect.ValueOf(r).Elem(), levels{})
+		values, err := builder.build(f.schema, r)
 		if err != nil {
 			return nil, err
 		}
-		// A list of structs yields its values element by element, but the writer needs them column by column.
-		slices.SortStableFunc(values, func(a, b parquet.Value) int { return cmp.Compare(a.Column(), b.Column()) })
 		if _, err := writer.WriteRows([]parquet.Row{values}); err != nil {
 			return nil, err
 		}

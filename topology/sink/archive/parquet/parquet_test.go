@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"math/big"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -87,6 +88,15 @@ func TestNestedValuesTimesAndNulls(t *testing.T) {
 	}
 }
 
+func TestFloatsNeedNotBeFinite(t *testing.T) {
+	dir := t.TempDir()
+	to := archive.To[string, float64](dir, parquet.Format())
+	must(t, errors.Join(write(t, to, 0, new(math.NaN()), new(math.Inf(-1))), to.(io.Closer).Close()))
+	if got := read[float64](t, expectFiles(t, dir+"/*.parquet", 1)[0]); !math.IsNaN(*got[0]) || !math.IsInf(*got[1], -1) {
+		t.Errorf("got %v and %v", *got[0], *got[1])
+	}
+}
+
 func TestFilesAreCompressed(t *testing.T) {
 	dir := t.TempDir()
 	to := archive.To[string, []string](dir, parquet.Format())
@@ -127,29 +137,30 @@ func validate[V any]() error {
 }
 
 func TestTypesAreRefused(t *testing.T) {
-	type tree struct{ Children []tree }
 	type day time.Time
 	for want, err := range map[string]error{
-		"value.Extra has the type interface {}": validate[struct{ Extra map[string]any }](),
-		"value has the type complex128":         validate[[]complex128](),
-		"value.Children has the type":           validate[tree](),
-		"export a field":                        validate[day](),
-		"rename the field Id":                   validate[struct{ ID, Id int }](),
-		"use strings or integers as keys":       validate[map[[2]int]int](),
+		"value.Done has the type chan int": validate[struct{ Done chan int }](),
+		"value has the type func()":        validate[map[time.Time]func()](),
+		"value has the type complex128":    validate[[]complex128](),
+		"store pointers in the map":        validate[map[string]struct{ Sum big.Int }](),
+		"export a field":                   validate[day](),
+		"use strings or integers as keys":  validate[map[[2]int]int](),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 	must(t, validate[struct {
-		Name  string
-		Extra any `json:"-"`
+		Name string
+		Done chan int `json:"-"`
 	}]())
 }
 
 func TestValuesAreRejected(t *testing.T) {
 	for _, err := range []error{
 		write(t, archive.To[string, string](t.TempDir(), parquet.Format()), 0, new("\xff")),
+		write(t, archive.To[string, string](t.TempDir()), 0, new("\xff")),
+		write(t, archive.To[string, any](t.TempDir(), parquet.Format()), 0, new(any(func() {}))),
 		write(t, archive.To[string, time.Time](t.TempDir(), parquet.Format()), 0, new(time.UnixMilli(math.MaxInt64))),
 	} {
 		if !errors.Is(err, sink.ErrRejected) {

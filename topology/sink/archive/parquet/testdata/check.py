@@ -24,10 +24,11 @@ def expected(n):
         "n": n, "customer": {"name": f"Zoë {n}", "address": None}, "items": None, "grid": None, "counts": None,
         "paid": None, "never": micros(datetime.datetime.min), "even": n % 2 == 0, "half": n / 2, "large": 2**64 - 1,
         "huge": str(n << 70), "raw": f'{{"n":{n}}}', "bytes": None,
+        "props": None, "day": at.date().isoformat(), "unset": None, "window": {"Start": n, "End": n + 1},
     }
     if n % 4 == 0:
         value.update(items=[{"name": "a", "price": n}, {"name": "b", "price": None}], grid=[[1, -2], [], None, [3]],
-                     counts={"x": 1, "y": 0}, paid=micros(at) + n, bytes=b"\x00\xff")
+                     counts={"x": 1, "y": 0}, paid=micros(at) + n, bytes=b"\x00\xff", props={"list": '["a",true]', "none": None})
         value["customer"]["address"] = {"city": "Oslo"}
     elif n % 4 == 1:
         value.update(items=[], counts={})
@@ -38,7 +39,8 @@ def expected(n):
 
 rows = db.execute("""
     SELECT key, date, epoch_us(time), provisional,
-           CASE WHEN value IS NOT NULL THEN struct_update(value, paid := epoch_us(value.paid), never := epoch_us(value.never)) END
+           CASE WHEN value IS NOT NULL THEN struct_update(value, paid := epoch_us(value.paid), never := epoch_us(value.never),
+               "window" := {'Start': epoch_ms(value."window"."Start"), 'End': epoch_ms(value."window"."End")}) END
     FROM archive ORDER BY key""").fetchall()
 assert len(rows) == count, f"found {len(rows)} of {count} records"
 for n, row in enumerate(rows):
