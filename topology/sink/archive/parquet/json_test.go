@@ -346,8 +346,27 @@ func TestValuesMeanWhatTheirJSONMeans(t *testing.T) {
 		want := facts{}
 		want.addJSON(t, `/"value"`, marshal(t, &r.Value))
 		expectFacts(t, "JSON Lines", `/"value"`, lines[i], want)
+		want[`/"value"/"empty"`] = fmt.Sprint(r.Value.Empty) // see TestOmittedZerosAreNotNull
 		expectFacts(t, "Parquet", `/"value"`, rows[i], want)
 	}
+}
+
+func TestOmittedZerosAreNotNull(t *testing.T) {
+	type Discount struct {
+		Percent int `json:"percent,omitempty"`
+	}
+	type item struct {
+		*Discount
+		Count  int       `json:"count,omitempty"`
+		Weight float64   `json:"weight,omitzero"`
+		Note   string    `json:"note,omitempty"`
+		Stock  *int      `json:"stock,omitempty"`
+		Sent   time.Time `json:"sent,omitzero"`
+	}
+	_, rows := inBothFormats(t, sink.Record[string, []*item]{Value: []*item{{}, nil}})
+	want := facts{}
+	want.addJSON(t, `/"value"`, []byte(`[{"count": 0, "weight": 0, "note": ""}, null]`))
+	expectFacts(t, "Parquet", `/"value"`, rows[0], want)
 }
 
 // encoding/json would move this time by 28 seconds.

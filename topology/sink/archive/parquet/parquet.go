@@ -35,8 +35,8 @@ import (
 // with names that differ only in case or with an "embed" map.
 //
 // Each column holds what the record's JSON holds. So MarshalJSON takes precedence over MarshalText, and a field is null if
-// its JSON is null or if omitempty or omitzero leaves it out. A record without valid JSON is rejected, except that a
-// float32 or float64 may be NaN or infinite.
+// its JSON is null or missing. But if omitempty or omitzero leaves out a plain number, string or bool, the column holds the
+// zero. A record without valid JSON is rejected, except that a float32 or float64 may be NaN or infinite.
 //
 // Topology.Build refuses channels, functions and complex numbers. It also refuses types whose JSON would lose their
 // content: a struct whose fields are all unexported, and a map value, such as a big.Int, whose marshal method needs a
@@ -62,8 +62,9 @@ func (format) Extension() string { return "parquet" }
 
 // newWriter returns a writer with the page format and encoding that even old readers understand. Page headers omit
 // their statistics, which would repeat large values in full. The file's index still has them.
-func newWriter(file io.Writer, schema *parquet.Schema) *parquet.Writer {
-	return parquet.NewWriter(file, schema, parquet.DataPageVersion(1), parquet.DefaultEncoding(&parquet.Plain), parquet.DataPageStatistics(false))
+func newWriter(file io.Writer, schema *parquet.Schema) *parquet.GenericWriter[any] {
+	return parquet.NewGenericWriter[any](file, schema,
+		parquet.DataPageVersion(1), parquet.DefaultEncoding(&parquet.Plain), parquet.DataPageStatistics(false))
 }
 
 func (f format) Encode(rows []any) ([]byte, error) {
@@ -121,7 +122,7 @@ func (c compressed) Fields() (fields []parquet.Field) {
 	return fields
 }
 
-func copyRows(to *parquet.Writer, part *io.SectionReader) error {
+func copyRows(to *parquet.GenericWriter[any], part *io.SectionReader) error {
 	file, err := parquet.OpenFile(part, part.Size(), parquet.SkipPageIndex(true))
 	if err != nil {
 		return err

@@ -69,10 +69,6 @@ func (b *rowBuilder) build(schema *parquet.Schema, row any) (parquet.Row, error)
 	b.add(schema, document, position{})
 	// A list of structs yields its values element by element, but the writer needs them column by column.
 	slices.SortStableFunc(b.values, func(x, y parquet.Value) int { return cmp.Compare(x.Column(), y.Column()) })
-	// The last column is provisional. JSON omits it for a final result, but WHERE NOT provisional would skip a null.
-	if last := &b.values[len(b.values)-1]; last.IsNull() {
-		*last = parquet.BooleanValue(false).Level(0, 1, last.Column())
-	}
 	return b.values, b.err
 }
 
@@ -97,6 +93,8 @@ func (b *rowBuilder) add(node parquet.Node, v *jsonlite.Value, at position) (nex
 		member := v.LookupPath(field.Name()) // nil if v is nil
 		if member != nil {
 			found++
+		} else if plain, ok := field.(plainField); ok && v != nil {
+			member = plain.zero
 		}
 		at.leaf = b.add(field, member, at)
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/parquet-go/jsonlite"
 	"github.com/parquet-go/parquet-go"
 
 	"github.com/leatlog/leat/internal/jsonfield"
@@ -130,13 +131,53 @@ func group(t reflect.Type, p place) (parquet.Node, error) {
 			column = parquet.Leaf(windowBoundType)
 		}
 		node.Group[f.Name] = parquet.Optional(column)
-		node.fields = append(node.fields, parquet.Group{f.Name: node.Group[f.Name]}.Fields()...)
+		field := parquet.Group{f.Name: node.Group[f.Name]}.Fields()[0]
+		if zero := omittedValue(t, f); zero != nil {
+			field = plainField{field, zero}
+		}
+		node.fields = append(node.fields, field)
 	}
 	if !fits {
 		return parquet.Leaf(jsonType), nil
 	}
 	return node, nil
 }
+
+// plainField is a field that JSON omits only if it is zero. Its column then holds that zero, because queries such as avg and
+// WHERE NOT provisional would skip a null.
+type plainField struct {
+	parquet.Field
+	zero *jsonlite.Value
+}
+
+// omittedValue returns the only value for which JSON can omit a field of the struct t, or nil if the field's absence means null.
+func omittedValue(t reflect.Type, f jsonfield.Field) *jsonlite.Value {
+	for depth := 1; depth < len(f.Index); depth++ {
+		if t.FieldByIndex(f.Index[:depth]).Type.Kind() == reflect.Pointer { // the embedded struct may be nil
+			return nil
+		}
+	}
+	definesZero := reflect.PointerTo(f.Go.Type).Implements(reflect.TypeFor[interface{ IsZero() bool }]())
+	if definesZero || marshalsItself(f.Go.Type) {
+		return nil
+	}
+	switch zero := reflect.Zero(f.Go.Type); {
+	case zero.Kind() == reflect.Bool:
+		return jsonFalse
+	case zero.Kind() == reflect.String:
+		return jsonEmpty
+	case zero.CanInt(), zero.CanUint(), zero.CanFloat():
+		return jsonZero
+	}
+	return nil
+}
+
+// Parsing these constants can't fail.
+var (
+	jsonFalse, _ = jsonlite.Parse(`false`)
+	jsonEmpty, _ = jsonlite.Parse(`""`)
+	jsonZero, _  = jsonlite.Parse(`0`)
+)
 
 // isWindowBound reports whether a field of the struct t is the Start or End of a window, which t may embed.
 func isWindowBound(t reflect.Type, f jsonfield.Field) bool {
