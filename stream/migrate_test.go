@@ -50,7 +50,7 @@ func TestRollingMigration(t *testing.T) {
 
 	app := c.start(after.plan(t), nil)
 	app.reach(stream.Running)
-	view := app.Table(topology.NewKeyValueStore("counts", serde.String, serde.Int64, after.storeOption[0].(topology.TableOption)))
+	view := app.Table(topology.NewKeyValueStore("counts", serde.String, serde.Int64, after.storeOption[0]))
 	if n, _, err := view.Get(t.Context(), "w0"); n != 200 || err != nil {
 		t.Errorf("a query of a row from before the migration returned %d, error %v", n, err)
 	}

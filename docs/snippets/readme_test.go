@@ -29,20 +29,20 @@ func TestRevenueOfEachCustomer(test *testing.T) {
 	expect(test, d, revenue, first+"300", second+"200", first+"350")
 }
 
-type Seat struct{ Guest string }     // the state
-type Reserve struct{ Guest string }  // a command
-type Reserved struct{ Guest string } // an event
+type Seat struct{ Holder string }   // the state
+type Reserve struct{ Guest string } // a command
+type Reserved struct{ For string }  // an event
 
 var errTaken = errors.New("the seat is taken")
 
 var seats = eventsource.New[Seat]("seats").
 	Command(func(s Seat, d *eventsource.Decision, c Reserve) error {
-		if s.Guest != "" {
+		if s.Holder != "" {
 			return errTaken
 		}
-		return d.Record(Reserved{c.Guest})
+		return d.Record(Reserved{For: c.Guest})
 	}).
-	Event(func(s Seat, e Reserved) Seat { return Seat{e.Guest} })
+	Event(func(s Seat, e Reserved) Seat { return Seat{Holder: e.For} })
 
 func TestSeatIsReservedOnce(t *testing.T) {
 	eventsource.Given(t, seats).
