@@ -99,7 +99,7 @@ func TestBrowserFindsEachProblemFromTheOverview(t *testing.T) {
 	b := f.open("/")
 	for _, c := range []struct{ title, next, where, evidence string }{
 		{"App invoicing: Errors have stopped", "OnError", "#tasks", "no tax rate for"},
-		{"App archive: Sink database cannot write", "Check the target", ".problems", "connection refused"},
+		{"App archive: Sink database cannot write", "check the target system", ".problems", "connection refused"},
 		{"App audit: The program has paused 1 task", "App.Resume", "td .badge", "Paused"},
 		{"App revenue: Topic sales-failed has 2 waiting dead letters", "leat app redrive", ".letters li", "2 letters"},
 		{"App archive: Operator check has skipped", "DeadLetter", ".problems", "no refunds in JPY"},
