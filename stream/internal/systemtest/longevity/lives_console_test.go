@@ -2,6 +2,7 @@ package longevity
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -26,8 +27,27 @@ func (l *life) openConsole() ownConsole {
 
 var denial = regexp.MustCompile(`(?i).{0,200}(not authori[sz]ed|authorization_failed|permission|may not (read|see|describe)).{0,200}`)
 
-// request gets one of the console's addresses, or posts a form to it. The answer must be a success, and mention no denial.
+// request is like send, but the answer must be a success.
 func (c ownConsole) request(path string, form url.Values) string {
+	c.t.Helper()
+	w := c.send(path, form)
+	if w.Code != http.StatusOK {
+		c.t.Fatalf("the console answers %s with status %d: %s", path, w.Code, w.Body)
+	}
+	return w.Body.String()
+}
+
+// shows reports whether one of the app's pages contains a text now. A page that needs a task fails while that task moves,
+// as it may after a redrive, so the caller should wait for the result.
+func (c ownConsole) shows(path, text string) bool {
+	c.t.Helper()
+	w := c.send("/apps/"+c.app+path, nil)
+	c.differs = fmt.Errorf("the console answers %s with status %d: %s", path, w.Code, w.Body)
+	return w.Code == http.StatusOK && strings.Contains(w.Body.String(), text)
+}
+
+// send gets one of the console's addresses, or posts a form to it. The answer must mention no denial.
+func (c ownConsole) send(path string, form url.Values) *httptest.ResponseRecorder {
 	c.t.Helper()
 	r := httptest.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://127.0.0.1"+path, strings.NewReader(form.Encode()))
 	if form != nil {
@@ -36,13 +56,10 @@ func (c ownConsole) request(path string, form url.Values) string {
 	}
 	w := httptest.NewRecorder()
 	c.ServeHTTP(w, r)
-	if w.Code != http.StatusOK {
-		c.t.Fatalf("the console answers %s with status %d: %s", path, w.Code, w.Body)
-	}
 	if shown := denial.FindString(w.Body.String()); shown != "" {
 		c.t.Fatalf("the console's page %s shows a denial: %s", path, shown)
 	}
-	return w.Body.String()
+	return w
 }
 
 // page returns one of the app's pages as HTML.

@@ -147,7 +147,7 @@ func (s *serviceLife) serve() {
 		"/entities/" + s.name + "/key?key=" + staying: "Joined",
 		"/stores/" + s.name + "-count":                staying,
 	} {
-		s.await("the console's page "+path+" shows "+want, func() bool { return strings.Contains(pages.page(path), want) })
+		s.await("the console's page "+path+" shows "+want, func() bool { return pages.shows(path, want) })
 	}
 	s.leat(s.operator(), "entity", "parked", s.name)
 	s.leat(s.operator(), "app", "describe", s.app)
