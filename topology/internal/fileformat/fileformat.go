@@ -13,9 +13,13 @@ import (
 	"github.com/leatlog/leat/internal/schema/exact"
 )
 
-// JSONOptions define a row's content in every format. They give the results of encoding/json, except that invalid UTF-8 is
-// an error, and a time keeps its instant even if its zone's offset has seconds.
-var JSONOptions = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false), jsonv2.WithMarshalers(exact.MarshalTime))
+// JSONOptions define a row's content in every format. They give the results of encoding/json, except where those lose data.
+var JSONOptions = jsonv2.JoinOptions(
+	json.DefaultOptionsV1(),
+	jsontext.AllowInvalidUTF8(false),
+	json.CallMethodsWithLegacySemantics(false), // otherwise a big.Int in a map would be written as {}
+	jsonv2.WithMarshalers(exact.MarshalTime),
+)
 
 // Format encodes rows of one Go type. Its methods are safe for concurrent use.
 type Format interface {

@@ -38,9 +38,9 @@ import (
 // its JSON is null or missing. But if omitempty or omitzero leaves out a plain number, string or bool, the column holds the
 // zero. A record without valid JSON is rejected, except that a float32 or float64 may be NaN or infinite.
 //
-// Topology.Build refuses channels, functions and complex numbers. It also refuses types whose JSON would lose their
-// content: a struct whose fields are all unexported, and a map value, such as a big.Int, whose marshal method needs a
-// pointer. To leave a field out, tag it `json:"-"`. If a deploy changes the columns, the new version begins new files.
+// Topology.Build refuses channels, functions and complex numbers. It also refuses a struct whose fields are all
+// unexported, because its JSON would be empty. To leave a field out, tag it `json:"-"`. If a deploy changes the columns,
+// the new version begins new files.
 func Format() archive.Option {
 	var option archive.Option
 	*sealed.Edit(&option) = func(s *fileformat.Settings) { s.NewFormat = newFormat }

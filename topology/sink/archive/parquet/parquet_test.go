@@ -142,7 +142,6 @@ func TestTypesAreRefused(t *testing.T) {
 		"value.Done has the type chan int": validate[struct{ Done chan int }](),
 		"value has the type func()":        validate[map[time.Time]func()](),
 		"value has the type complex128":    validate[[]complex128](),
-		"store pointers in the map":        validate[map[string]struct{ Sum big.Int }](),
 		"export a field":                   validate[day](),
 		"use strings or integers as keys":  validate[map[[2]int]int](),
 	} {
@@ -154,6 +153,26 @@ func TestTypesAreRefused(t *testing.T) {
 		Name string
 		Done chan int `json:"-"`
 	}]())
+}
+
+// encoding/json would write {}, because it can't take the address of a map's value.
+func TestMethodsOfMapValuesApply(t *testing.T) {
+	sums := map[string]big.Int{"anna": *big.NewInt(7)}
+	finished := func(options ...archive.Option) string {
+		dir := t.TempDir()
+		to := archive.To[string, map[string]big.Int](dir, options...)
+		must(t, write(t, to, 0, &sums))
+		must(t, to.(io.Closer).Close())
+		return expectFiles(t, filepath.Join(dir, "t.*"), 1)[0]
+	}
+	line, err := os.ReadFile(finished())
+	must(t, err)
+	if !strings.Contains(string(line), `"value":{"anna":7}`) {
+		t.Errorf("the line is %s", line)
+	}
+	if got := *read[map[string]string](t, finished(parquet.Format()))[0]; got["anna"] != "7" {
+		t.Errorf("the row is %v", got)
+	}
 }
 
 func TestValuesAreRejected(t *testing.T) {

@@ -36,8 +36,6 @@ type place struct {
 	// path names the column, as in "value.items.price".
 	path  string
 	outer []reflect.Type
-	// inMap is set within a map's value, which has no address, up to the next pointer or slice.
-	inMap bool
 }
 
 func (p place) refuse(t reflect.Type, why string) error {
@@ -46,12 +44,6 @@ func (p place) refuse(t reflect.Type, why string) error {
 
 // nodeFor returns the column or the group of columns for a type. Callers make it optional, which costs next to nothing.
 func nodeFor(t reflect.Type, p place) (parquet.Node, error) {
-	if p.inMap && marshalsItself(t) && !slices.ContainsFunc(marshalers, t.Implements) {
-		return nil, p.refuse(t, "encoding/json doesn't call its marshal method in a map's value, so store pointers in the map")
-	}
-	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
-		p.inMap = false
-	}
 	t = reflection.WithoutPointers(t)
 	if node := scalar(t); node != nil {
 		return node, nil
@@ -123,7 +115,7 @@ func group(t reflect.Type, p place) (parquet.Node, error) {
 		if clashes || slices.Contains(f.Options, "embed") {
 			fits = false
 		}
-		column, err := nodeFor(f.Go.Type, place{strings.TrimPrefix(p.path+"."+f.Name, "."), p.outer, p.inMap})
+		column, err := nodeFor(f.Go.Type, place{strings.TrimPrefix(p.path+"."+f.Name, "."), p.outer})
 		if err != nil {
 			return nil, err
 		}
@@ -197,7 +189,6 @@ func (g orderedGroup) Fields() []parquet.Field { return g.fields }
 
 // collection returns the LIST for a slice or an array, or the MAP for a map.
 func collection(t reflect.Type, p place) (parquet.Node, error) {
-	p.inMap = p.inMap || t.Kind() == reflect.Map
 	element, err := nodeFor(t.Elem(), p)
 	if err != nil {
 		return nil, err
