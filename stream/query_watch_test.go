@@ -364,8 +364,8 @@ func TestWatchFollowsWindows(t *testing.T) {
 		"hopping":        byKey.Window(hopping).Count("hopping", kept),
 		"sliced hopping": byKey.Window(hopping).Count("sliced-hopping", kept, topology.OnWindowClose()),
 		"sliced sliding": byKey.Window(sliding).Count("sliced-sliding", kept, topology.OnWindowClose()),
-		"loose sliding":  byKey.Window(sliding).Count("sliding", kept),
-		"loose sessions": byKey.Window(topology.Session(2*time.Second).Grace(5*time.Second)).Count("sessions", kept),
+		"sliding":        byKey.Window(sliding).Count("sliding", kept),
+		"sessions":       byKey.Window(topology.Session(2*time.Second).Grace(5*time.Second)).Count("sessions", kept),
 	}
 	app := c.start(build(t, top), nil)
 
@@ -406,12 +406,6 @@ func TestWatchFollowsWindows(t *testing.T) {
 			eventually(t, func() error {
 				want := must(valuesOf(w.query))(t)
 				now := w.now()
-				if strings.HasPrefix(name, "loose") { // these stores delete expired rows in steps
-					maps.DeleteFunc(want, func(key windowOfText, _ int64) bool {
-						_, isKept := now.values[key]
-						return !isKept && expiryTime(key).Before(now.expired)
-					})
-				}
 				if now.err != nil || now.resets != 1 || !maps.Equal(now.values, want) {
 					return fmt.Errorf("round %d, %s: the watch has %+v, and the table %v", round, name, now, want)
 				}

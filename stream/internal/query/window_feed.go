@@ -3,24 +3,17 @@ package query
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/slicing"
 	"github.com/leatlog/leat/internal/plan/statekey"
 )
 
 // expiredBefore returns the time before which windows have expired, according to one of an operator's metadata rows.
-// Expired windows leave no tombstones. As for a restore, the timestamp of the row's record is the operator's cutoff.
-func (f *feed) expiredBefore(row Row, cutoff int64) int64 {
-	switch windows := f.info.windows; {
-	case f.slices != nil:
+// Expired windows leave no tombstones. As for a restore, the timestamp of the row's record says which rows the store has deleted.
+func (f *feed) expiredBefore(row Row, timestamp int64) int64 {
+	if f.slices != nil { // slices outlive their windows
 		return f.slices.RetainedBy(row.Key, row.Value)
-	case cutoff == 0, windows.Kind == plan.SessionWindows, windows.Kind == plan.SlidingWindows:
-		return cutoff
-	default:
-		// A fixed window that starts at the cutoff has expired too, hence the + 1. Rounding down to a window's start avoids
-		// a new bound, and so an Expire, while no further window has expired.
-		return cutoff - cutoff%slicing.Step(windows) + 1
 	}
+	return timestamp
 }
 
 // expire tells all watchers if a partition's expiry has advanced. The caller holds f.mu.

@@ -54,5 +54,5 @@ func (b *buckets) flushBuckets(cache *stores.WindowCache) error {
 			return cache.Broken(err)
 		}
 	}
-	return run.InOrder(cache.Clock.Flush, cache.Expire)
+	return run.InOrder(cache.Clock.Flush, cache.Clock.DeleteExpired)
 }

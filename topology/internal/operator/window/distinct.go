@@ -185,5 +185,5 @@ func (d *distinct) Flush() error {
 	if err := d.FlushEntries(nil); err != nil {
 		return err
 	}
-	return run.InOrder(d.Clock.Flush, d.Expire)
+	return run.InOrder(d.Clock.Flush, d.Clock.DeleteExpired)
 }

@@ -290,7 +290,7 @@ func (a *windowedAggregation) flushWindows() error {
 }
 
 func (a *windowedAggregation) Flush() error {
-	return run.InOrder(a.Punctuate, a.flushWindows, a.dropClosed, a.cache.Clock.Flush, a.cache.Expire)
+	return run.InOrder(a.Punctuate, a.flushWindows, a.dropClosed, a.cache.Clock.Flush, a.cache.Clock.DeleteExpired)
 }
 
 // relieve makes room in a full cache. It emits closed windows, flushes early, and evicts entries, starting with the

@@ -509,7 +509,7 @@ func (a *slicedAggregation) failed(s *sum, err error) error {
 func (a *slicedAggregation) flushSlices() error { return a.cache.FlushEntries(nil) }
 
 func (a *slicedAggregation) Flush() error {
-	return run.InOrder(a.Punctuate, a.flushSlices, a.flushPieces, a.cache.Clock.Flush, a.flushRetained, a.cache.Expire)
+	return run.InOrder(a.Punctuate, a.flushSlices, a.flushPieces, a.cache.Clock.Flush, a.flushRetained, a.cache.Clock.DeleteExpired)
 }
 
 func (a *slicedAggregation) flushPieces() error {
@@ -531,5 +531,5 @@ func (a *slicedAggregation) flushRetained() error {
 		return nil
 	}
 	a.retained = first
-	return a.cache.Broken(a.cache.Store.Put(slicing.RetainedKey(), timers.AppendNumber(nil, first), max(0, a.cache.Clock.Cutoff())))
+	return a.cache.Broken(a.cache.Store.Put(slicing.RetainedKey(), timers.AppendNumber(nil, first), a.cache.Clock.FirstKept()))
 }

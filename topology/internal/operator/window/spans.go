@@ -94,8 +94,6 @@ type spans struct {
 	// haven't been released since.
 	dirty, loaded []*span
 	held          int
-	// expired is the time before which rows were deleted.
-	expired int64
 }
 
 func newSpans(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *spans {
@@ -158,7 +156,7 @@ func (s *spans) Open() error {
 	if err := run.InOrder(s.clock.Open, s.readHorizon); err != nil {
 		return err
 	}
-	if err := s.clock.DeleteRestored(s.firstKept()); err != nil {
+	if err := s.clock.DeleteRestored(); err != nil {
 		return err
 	}
 	from := max(0, s.clock.Stored-s.keep-s.difference)
@@ -386,7 +384,7 @@ func (s *spans) Flush() error {
 	if len(s.loaded) > 64 && s.held < len(s.loaded)/2 {
 		s.evict(s.Limit) // compact s.loaded, most of whose spans have been released
 	}
-	return run.InOrder(s.clock.Flush, s.expire)
+	return run.InOrder(s.clock.Flush, s.clock.DeleteExpired)
 }
 
 // dropOld removes the closed spans that are no longer needed from memory. None of them may be dirty.
@@ -465,23 +463,6 @@ func (s *spans) remove(p *span, w run.Window) error {
 		return nil
 	}
 	return s.fold.emit(p.cell, w, false, timestamp)
-}
-
-// firstKept returns the time before which rows are deleted. To batch the deletions, it advances in steps of a
-// sixteenth of the retention.
-func (s *spans) firstKept() int64 {
-	first := s.clock.Cutoff()
-	return first - first%max(1, s.retention/16)
-}
-
-// expire deletes the rows whose retention has passed.
-func (s *spans) expire() error {
-	last := s.firstKept()
-	if last <= s.expired {
-		return nil
-	}
-	s.expired = last
-	return s.Broken(s.Store.DeleteBefore(statekey.WindowKey(nil, last, nil)))
 }
 
 // relieve runs after each record. It emits an eager table's updates, ordered by window start. If the cache is full,

@@ -31,7 +31,7 @@ const ClockRowStart = -1
 // the clock stands still until the watermark catches up. With no grace it is 12:09, and the watermark closes the
 // remaining window as usual.
 //
-// The row's changelog record uses the cutoff as its timestamp, which tells a restore which windows have expired.
+// The row's changelog record has [EventClock.FirstKept] as its timestamp, which tells restores and watches which windows are gone.
 type EventClock struct {
 	// Lag converts turns to this clock's time, and Bounds does the same for watermarks.
 	run.Lag
@@ -48,8 +48,11 @@ type EventClock struct {
 	// cutoff mirror the stored row.
 	Actual, storedActual, cutoff int64
 	grace                        int64
-	// Rows expire once they are older than Retention in event time. Expiry advances in increments of Step. See SkipTo.
+	// Rows expire once they are older than Retention in event time. Step is the time between the starts of fixed windows,
+	// and 0 for other rows.
 	Retention, Step int64
+	// deletedBefore is the bound of the last deletion.
+	deletedBefore int64
 	// BehindClock is set if an upstream operator can emit records in response to wall time. IdleLimit must then wait for
 	// those records.
 	BehindClock bool
@@ -119,6 +122,29 @@ func (c *EventClock) Cutoff() int64 {
 	return max(c.cutoff, c.Limit(c.Actual)-c.Retention)
 }
 
+// FirstKept returns the time before which the store's rows are deleted. It follows the cutoff in steps, so that
+// deletions come in batches.
+func (c *EventClock) FirstKept() int64 {
+	cutoff := c.Cutoff()
+	switch {
+	case cutoff < 0:
+		return 0
+	case c.Step > 0: // a fixed window that starts at the cutoff has expired too
+		return cutoff - cutoff%c.Step + 1
+	}
+	return cutoff - cutoff%max(1, c.Retention/16)
+}
+
+// DeleteExpired deletes the rows before FirstKept.
+func (c *EventClock) DeleteExpired() error {
+	first := c.FirstKept()
+	if first <= c.deletedBefore {
+		return nil
+	}
+	c.deletedBefore = first
+	return run.Broken(c.i, c.node.Name, c.store.DeleteBefore(statekey.WindowKey(nil, first, nil)))
+}
+
 // formerlyClosed returns the time up to which windows were closed under a previous, shorter grace period. It returns
 // -1 once event time has caught up.
 func (c *EventClock) formerlyClosed() int64 {
@@ -145,10 +171,10 @@ func (c *EventClock) DropLate(timestamp, closed int64) {
 		"the present grace applies in full from the event time %s on", plan.TimeText(timestamp), plan.TimeText(c.Time)))
 }
 
-// DeleteRestored deletes rows older than before, which a restore may have brought back. If it finds any, it requests
+// DeleteRestored deletes the rows before FirstKept, which a restore may have brought back. If it finds any, it requests
 // a commit, so that queries don't keep seeing them while the task is idle.
-func (c *EventClock) DeleteRestored(before int64) error {
-	bound := statekey.WindowKey(nil, max(0, before), nil)
+func (c *EventClock) DeleteRestored() error {
+	bound := statekey.WindowKey(nil, c.FirstKept(), nil)
 	isEmpty, err := run.IsEmpty(c.store, nil, bound)
 	if !isEmpty && err == nil {
 		c.i.Ctx.Changed()
@@ -238,7 +264,7 @@ func (c *EventClock) Flush() error {
 	for _, number := range [...]int64{c.Actual, c.Time - c.grace, c.cutoff} {
 		row = binary.BigEndian.AppendUint64(row, uint64(number))
 	}
-	return run.Broken(c.i, c.node.Name, c.store.Put(c.Key, row, max(0, c.cutoff)))
+	return run.Broken(c.i, c.node.Name, c.store.Put(c.Key, row, c.FirstKept()))
 }
 
 // Arrived records that a record has reached the operator, so that it is not idle.

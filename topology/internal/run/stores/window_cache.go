@@ -19,9 +19,8 @@ type WindowCache struct {
 	// Unlisted marks where Pages becomes incomplete: open windows that start at or after it may exist only in the store.
 	// It is AllListed if Pages is complete.
 	Unlisted int64
-	// The store keeps windows for Retention after their start. Windows start at multiples of
-	// Advance. expired is the start of the last one that was deleted.
-	Retention, Advance, expired int64
+	// The store keeps windows for Retention after their start. Windows start at multiples of Advance.
+	Retention, Advance int64
 }
 
 // AllListed is the value of [WindowCache.Unlisted] when every open window has a page.
@@ -29,7 +28,7 @@ const AllListed = math.MaxInt64
 
 // NewWindowCache returns the cache for the store of a node. retention and advance are in milliseconds.
 func NewWindowCache(i *run.Instance, n *graph.Node, cells *CellType, retention, advance int64) WindowCache {
-	c := WindowCache{cache: newCache(i, n, cells, true), expired: -1, Unlisted: AllListed}
+	c := WindowCache{cache: newCache(i, n, cells, true), Unlisted: AllListed}
 	c.Clock = NewEventClock(i, n, c.Store, statekey.WindowKey(nil, ClockRowStart, nil))
 	c.Keep(retention, advance)
 	return c
@@ -142,23 +141,5 @@ func (c *WindowCache) OpenClock() error {
 	if err := c.Clock.Open(); err != nil {
 		return err
 	}
-	return c.Clock.DeleteRestored(c.lastExpired() + 1)
-}
-
-// lastExpired returns the start of the last window whose retention has passed, or -1.
-func (c *WindowCache) lastExpired() int64 {
-	if cutoff := c.Clock.Cutoff(); cutoff >= 0 {
-		return cutoff / c.Advance * c.Advance
-	}
-	return -1
-}
-
-// Expire deletes the windows whose retention has passed.
-func (c *WindowCache) Expire() error {
-	last := c.lastExpired()
-	if last <= c.expired {
-		return nil
-	}
-	c.expired = last
-	return c.Broken(c.Store.DeleteBefore(statekey.WindowKey(nil, last+1, nil)))
+	return c.Clock.DeleteRestored()
 }
