@@ -136,8 +136,6 @@ func readsFrom(m *deploy.Manifest, topic string) (stores []string, reads bool) {
 			stores = append(stores, s.Name)
 		}
 	}
-	reads = len(stores) > 0 || slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool {
-		return t.Topic == topic && t.Role != "sink"
-	})
+	reads = len(stores) > 0 || slices.Contains(m.ReadTopics(), topic)
 	return stores, reads
 }

@@ -30,8 +30,7 @@ func NewChooser(serving *deploy.Manifest, pending *deploy.Rebuild, program *plan
 	c.loadFirst = pending.LoadFirst
 	c.lookedUp = pending.LookedUp
 	isAdded := func(topic string) bool {
-		isSource := func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.Role == "source" }
-		return slices.Contains(pending.NewInputs, topic) || (serving.IsRecorded() && !slices.ContainsFunc(serving.Topics, isSource))
+		return slices.Contains(pending.NewInputs, topic) || (serving.IsRecorded() && serving.Input(topic) == nil)
 	}
 	for _, group := range c.plan.MergedInputs(serving.App) {
 		group.Topics = slices.DeleteFunc(group.Topics, isAdded)

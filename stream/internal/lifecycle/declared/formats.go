@@ -12,7 +12,7 @@ import (
 
 // operationOn returns Read for an app's inputs, and Write for its other topics.
 func operationOn(m *deploy.Manifest, topic string) kmsg.ACLOperation {
-	if slices.ContainsFunc(m.Topics, func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.Role == "source" }) {
+	if m.Input(topic) != nil {
 		return kmsg.ACLOperationRead
 	}
 	return kmsg.ACLOperationWrite

@@ -181,7 +181,7 @@ func (c *comparison) hasMissedInput(o *ManifestOperator) bool {
 
 func (c *comparison) hasRead(topic string) bool {
 	if c.history == nil || c.history.Commits == nil {
-		return c.old.input(topic) != nil
+		return c.old.Input(topic) != nil
 	}
 	return c.history.Commits.HasRead(topic) || c.old.Preloaded()[topic] != nil
 }

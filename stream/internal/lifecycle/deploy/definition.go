@@ -147,7 +147,7 @@ func (c *comparison) partlySkippedInput(was, now *ManifestStore) string {
 		return ""
 	}
 	for _, topic := range c.new.inputsFeeding(o) {
-		isAway := c.old.input(topic) == nil
+		isAway := c.old.Input(topic) == nil
 		isOfTopic := func(in Input) bool { return in.Topic == topic }
 		if isAway && c.resumesMidway(topic) && !slices.ContainsFunc(c.old.entry(storePlace(was.Name)).Inputs, isOfTopic) {
 			return topic

@@ -100,7 +100,7 @@ func (c *Change) returningInputs(was ManifestStore) (topics []string) {
 		return nil
 	}
 	for _, topic := range c.old.formerInputs(o) {
-		isRemoved := c.old.input(topic) == nil
+		isRemoved := c.old.Input(topic) == nil
 		if isRemoved && slices.Contains(c.new.inputsFeeding(o), topic) {
 			topics = append(topics, topic)
 		}

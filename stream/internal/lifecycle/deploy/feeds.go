@@ -124,7 +124,7 @@ func (c *comparison) formerFeed(now *ManifestTopic) string {
 // feedsBefore returns the feed topics that an operator depends on.
 func (d *Description) feedsBefore(o *ManifestOperator) (inputs []*ManifestTopic) {
 	for _, topic := range slices.Sorted(slices.Values(d.inputsOf(o))) {
-		if input := d.input(topic); input != nil && input.Feed != "" {
+		if input := d.Input(topic); input != nil && input.Feed != "" {
 			inputs = append(inputs, input)
 		}
 	}

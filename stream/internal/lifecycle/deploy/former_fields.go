@@ -39,7 +39,7 @@ func (c *Change) formerFields(commits Commits) []FormerField {
 		}
 	}
 	return slices.DeleteFunc(fields, func(f FormerField) bool {
-		now := c.new.input(f.Topic)
+		now := c.new.Input(f.Topic)
 		return now == nil || slices.Contains(now.Fields, f.Name) || c.isRecreated(f.Topic, "source")
 	})
 }

@@ -254,7 +254,7 @@ func (d *Description) completeEntry(o *ManifestOperator) Entry {
 	e := Entry{Place: d.place(o), MissedUntil: plan.NoTime}
 	if o.Store == "" {
 		e.Table = d.tableOf(e.Place)
-		e.Window = windowSizeOf(d.topic(ManifestTopic{Topic: d.topicOf(*o), Role: "sink"}))
+		e.Window = windowSizeOf(d.Output(d.topicOf(*o)))
 		return e
 	}
 	for _, topic := range d.inputsFeeding(o) {
@@ -273,7 +273,7 @@ func (d *Description) tableOf(place string) string {
 
 // inputID returns an input topic's ID, or "" if it is unknown.
 func (d *Description) inputID(topic string) string {
-	return cmp.Or(d.input(topic), &ManifestTopic{}).ID
+	return cmp.Or(d.Input(topic), &ManifestTopic{}).ID
 }
 
 // outputEntries returns the entries of all outputs that the app has ever written.

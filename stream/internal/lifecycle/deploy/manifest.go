@@ -364,11 +364,9 @@ func (m *Manifest) IsRecorded() bool { return m != nil && len(m.Operators) > 0 }
 func (m *Manifest) Forget(exists func(topic string) bool) {
 	gone := func(s ManifestStore) bool { return s.Changelog != "" && !s.Permanent && !exists(s.Changelog) }
 	goneTopic := func(t ManifestTopic) bool { return !exists(t.Topic) }
-	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
-		if t.Role == "sink" && goneTopic(t) {
-			m.Renew(t.Topic)
-			m.Entries = slices.DeleteFunc(m.Entries, func(e Entry) bool { return e.Place == "topic "+t.Topic && e.End != InUse })
-		}
+	for _, topic := range slices.DeleteFunc(m.SinkTopics(), exists) {
+		m.Renew(topic)
+		m.Entries = slices.DeleteFunc(m.Entries, func(e Entry) bool { return e.Place == "topic "+topic && e.End != InUse })
 	}
 	m.Stores = slices.DeleteFunc(m.Stores, gone)
 	m.RetiredStores = slices.DeleteFunc(m.RetiredStores, gone)
@@ -391,13 +389,8 @@ func (m *Manifest) pastSinks() checkpoint.NameSet {
 }
 
 // SinkTopics returns the topics of the sinks, including the retired ones.
-func (m *Manifest) SinkTopics() (names []string) {
-	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
-		if t.Role == "sink" {
-			names = append(names, t.Topic)
-		}
-	}
-	return names
+func (m *Manifest) SinkTopics() []string {
+	return topicsWhere(slices.Concat(m.Repartitions, m.RetiredRepartitions), func(t ManifestTopic) bool { return t.Role == "sink" })
 }
 
 // InternalTopics returns the sorted names of the internal topics, including retired ones but excluding permanent stores'
@@ -586,8 +579,8 @@ func (d *Description) checkReferences() error {
 		isOperator[o.Name] = true
 	}
 	for _, o := range d.Operators {
-		lacksInput := o.Role == prop.Source && d.input(o.Topic) == nil
-		lacksOutput := o.writesTopic() && d.topic(ManifestTopic{Topic: o.Topic, Role: "sink"}) == nil
+		lacksInput := o.Role == prop.Source && d.Input(o.Topic) == nil
+		lacksOutput := o.writesTopic() && d.Output(o.Topic) == nil
 		if lacksInput || lacksOutput || slices.ContainsFunc(o.Inputs, func(name string) bool { return !isOperator[name] }) {
 			return fmt.Errorf("operator %.100q refers to a topic or an operator that the plan doesn't list", o.Name)
 		}
@@ -626,9 +619,39 @@ func (d *Description) topic(t ManifestTopic) *ManifestTopic {
 	return findFunc(d.Topics, func(own ManifestTopic) bool { return own.Topic == t.Topic && own.Role == t.Role })
 }
 
-// input returns the named input topic, or nil.
-func (d *Description) input(topic string) *ManifestTopic {
+// Input returns the named input topic, or nil.
+func (d *Description) Input(topic string) *ManifestTopic {
 	return d.topic(ManifestTopic{Topic: topic, Role: "source"})
+}
+
+// Output returns the named output topic, or nil.
+func (d *Description) Output(topic string) *ManifestTopic {
+	return d.topic(ManifestTopic{Topic: topic, Role: "sink"})
+}
+
+// InputTopics returns the names of the inputs.
+func (d *Description) InputTopics() []string {
+	return topicsWhere(d.Topics, func(t ManifestTopic) bool { return t.Role == "source" })
+}
+
+// ReadTopics returns the names of the inputs and the repartition topics.
+func (d *Description) ReadTopics() []string {
+	return topicsWhere(slices.Concat(d.Topics, d.Repartitions), func(t ManifestTopic) bool { return t.Role != "sink" })
+}
+
+// DeadLetterTopics returns the names of the outputs that receive dead letters.
+func (d *Description) DeadLetterTopics() []string {
+	return topicsWhere(d.Topics, ManifestTopic.HoldsDeadLetters)
+}
+
+// topicsWhere returns the names of the topics that match.
+func topicsWhere(topics []ManifestTopic, matches func(ManifestTopic) bool) (names []string) {
+	for _, t := range topics {
+		if matches(t) {
+			names = append(names, t.Topic)
+		}
+	}
+	return names
 }
 
 // findFunc returns the first item that matches, or nil.

@@ -53,9 +53,9 @@ func (d *Description) MorePartitions(topic string, from, to int32) MorePartition
 		if s.Immovable {
 			more.NoRescale = fmt.Sprintf("store %q does not declare which partitions its rows belong to", s.Name)
 		}
-		for _, t := range d.Topics {
-			if t.Role == "source" && t.Topic != topic && slices.Contains(s.Sources, t.Topic) && !slices.Contains(more.others, t.Topic) {
-				more.others = append(more.others, t.Topic)
+		for _, input := range d.InputTopics() {
+			if input != topic && slices.Contains(s.Sources, input) && !slices.Contains(more.others, input) {
+				more.others = append(more.others, input)
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func (d *Description) MorePartitions(topic string, from, to int32) MorePartition
 
 // ReadsEvents reports whether a topic is an input with the events of an entity.
 func (d *Description) ReadsEvents(topic string) bool {
-	input := d.input(topic)
+	input := d.Input(topic)
 	return input != nil && entityinfo.IsEventTopic(topic, input.Value)
 }
 
@@ -104,7 +104,7 @@ func (m *Manifest) ReadsUsersTopic(topic string) bool {
 	if m == nil || m.ReadsEvents(topic) || entityinfo.Commands.IsOfAny(m.Entities, topic) {
 		return false
 	}
-	input := m.input(topic)
+	input := m.Input(topic)
 	return (input != nil && input.Feed == "") || slices.Contains(m.Globals, topic)
 }
 

@@ -31,12 +31,12 @@ func (c *comparison) isNewInput(topic string) bool {
 
 // isUnreadInput reports whether the app would read one of the new program's inputs from its start.
 func (c *comparison) isUnreadInput(topic string) bool {
-	return c.old.input(topic) == nil && !c.resumesMidway(topic)
+	return c.old.Input(topic) == nil && !c.resumesMidway(topic)
 }
 
 // isReturningInput reports whether the deploy adds an input in which an earlier program has left offsets.
 func (c *comparison) isReturningInput(topic string) bool {
-	return c.old.IsRecorded() && c.old.input(topic) == nil && c.new.input(topic) != nil && c.resumesMidway(topic)
+	return c.old.IsRecorded() && c.old.Input(topic) == nil && c.new.Input(topic) != nil && c.resumesMidway(topic)
 }
 
 // feedsOnlyTables reports whether an input's records are needed for nothing but the latest rows of the accepted tables.
@@ -47,7 +47,7 @@ func (c *Change) feedsOnlyTables(topic string, accepts func(table *ManifestOpera
 		}
 		return o.Past != prop.LatestRow || !accepts(o)
 	}
-	input := c.new.input(topic)
+	input := c.new.Input(topic)
 	isOwnOutput := c.new.hasPlace("topic "+topic) && !c.old.hasPlace("topic "+topic)
 	hasEvents := (input.Feed != "" && !input.FillsTable) || c.new.ReadsEvents(topic)
 	isPlain := input.DisorderMS == 0 && !hasEvents && !isOwnOutput
@@ -95,7 +95,7 @@ func (c *comparison) lossesOfReadInputs() map[string]Loss {
 
 // isNewSnapshot reports whether a topic belongs to a new source of a table, whose rows precede all other input anyway.
 func (c *comparison) isNewSnapshot(topic string) bool {
-	return c.isUnreadInput(topic) && c.new.input(topic).FillsTable
+	return c.isUnreadInput(topic) && c.new.Input(topic).FillsTable
 }
 
 // Preload is the part of a new input that a rebuild has read.
@@ -108,7 +108,7 @@ type Preload struct {
 // continuePreloads keeps the earlier preloads until the app's own offsets have replaced them.
 func (s *Succession) continuePreloads() {
 	for topic, p := range s.old.Preloads {
-		input := s.new.input(topic)
+		input := s.new.Input(topic)
 		if input != nil && input.ID == p.TopicID && s.commits.isBehind(topic, p.Offsets) {
 			s.new.Preloads = merged(s.new.Preloads, map[string]Preload{topic: p})
 		}

@@ -226,7 +226,7 @@ func (c *Change) isRecreated(topic, role string) bool {
 
 // checkRereadable checks that an input's records below the committed offsets are the ones that the app has processed.
 func (c *comparison) checkRereadable(topic string) obstacle {
-	now := c.new.input(topic)
+	now := c.new.Input(topic)
 	if now.SkipsByClock {
 		return because("topic %s is read with StartLatest or MaxAhead, so the records it accepts depend on the clock", topic)
 	}

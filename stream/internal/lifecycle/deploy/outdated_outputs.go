@@ -25,7 +25,7 @@ func (d *Description) sinksOf(place string) []*ManifestOperator {
 // writtenTopic describes the topic that a sink operator writes. The result is empty if the topic was deleted.
 func (d *Description) writtenTopic(sink *ManifestOperator) *ManifestTopic {
 	name := d.topicOf(*sink)
-	return cmp.Or(find(d.Repartitions, name), d.topic(ManifestTopic{Topic: name, Role: "sink"}), &ManifestTopic{})
+	return cmp.Or(find(d.Repartitions, name), d.Output(name), &ManifestTopic{})
 }
 
 // whyRefilled says why an output needs all rows, including those that haven't changed. It returns "" if there is no reason.

@@ -105,9 +105,8 @@ func NeedsHistory(running, program *Manifest) bool {
 	if c.ranBefore() {
 		return true
 	}
-	isAddedInput := func(t ManifestTopic) bool { return t.Role == "source" && running.topic(t) == nil }
-	if running.IsRecorded() && len(running.Stores) > 0 && slices.ContainsFunc(program.Topics, isAddedInput) {
-		return true // the app may still have offsets there
+	if running.IsRecorded() && len(running.Stores) > 0 && lacks(running.InputTopics(), program.InputTopics()) {
+		return true // the app may still have offsets in the added input
 	}
 	isReAdded := func(sink *ManifestOperator) bool { return running.retired(program.place(sink)) != nil }
 	if slices.ContainsFunc(c.new.storeOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.sinks(), isReAdded) {

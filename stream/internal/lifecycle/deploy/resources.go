@@ -65,11 +65,7 @@ func (d *Description) Resources() (all []Resource) {
 			}
 		}
 	}
-	for _, t := range d.Topics {
-		if t.Role == "source" {
-			add(Inputs, t.Topic)
-		}
-	}
+	add(Inputs, d.InputTopics()...)
 	add(Inputs, d.Globals...)
 	for _, t := range d.Topics {
 		switch {
@@ -107,13 +103,10 @@ func VaultResources(topic string) []Resource {
 }
 
 // PureOutputs returns the topics that the program writes but never reads.
-func (d *Description) PureOutputs() (names []string) {
-	for _, t := range d.Topics {
-		if !t.HoldsDeadLetters() && d.input(t.Topic) == nil && !slices.Contains(d.Globals, t.Topic) {
-			names = append(names, t.Topic)
-		}
-	}
-	return names
+func (d *Description) PureOutputs() []string {
+	return topicsWhere(d.Topics, func(t ManifestTopic) bool {
+		return !t.HoldsDeadLetters() && d.Input(t.Topic) == nil && !slices.Contains(d.Globals, t.Topic)
+	})
 }
 
 // ExternalTopics returns the topics that must exist before a program starts, beginning with its inputs.

@@ -20,7 +20,7 @@ func (c *comparison) retraces(input *ManifestTopic) bool {
 func (c *comparison) retracedAmong(inputs []string) map[string]int32 {
 	retraced := map[string]int32{}
 	for _, topic := range inputs {
-		if input := c.new.input(topic); input != nil && c.retraces(input) {
+		if input := c.new.Input(topic); input != nil && c.retraces(input) {
 			retraced[topic] = c.history.Commits[topic][0].Checkpoint.Input.Split.OriginalPartitions()
 		}
 	}
@@ -47,7 +47,7 @@ func (c *comparison) checkRescaled(topic string, replayed []*ManifestOperator) o
 		}
 	}
 	reliesOnPartitions := func(o *ManifestOperator) bool { return o.NeedsKey() && c.new.readsDirectly(o.Name, topic) }
-	input := c.new.input(topic)
+	input := c.new.Input(topic)
 	if hasMovedRecords && !c.retraces(input) && slices.ContainsFunc(replayed, reliesOnPartitions) {
 		return because("a rescale has left the older records of topic %s in their keys' previous partitions", topic).
 			unless("put a Repartition after that topic's source, or wait until retention has deleted those records")

@@ -250,7 +250,7 @@ func (s *Succession) kept(was, complete Entry) Entry {
 	for _, in := range was.Inputs {
 		if !complete.reads(in.Topic, in.TopicID) {
 			in.IsFormer = true
-			in.IsPassed = in.IsPassed || s.new.input(in.Topic) != nil
+			in.IsPassed = in.IsPassed || s.new.Input(in.Topic) != nil
 			e.Inputs = append(e.Inputs, in)
 		}
 	}

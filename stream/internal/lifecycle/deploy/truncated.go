@@ -98,13 +98,10 @@ func (h *History) FindTruncations(rebuilt Commits) {
 func (r *Rebuild) Truncations() map[string][]Truncation { return r.compared.history.Truncations }
 
 // NeedsAllOf returns [plan.Deployment.NeedsAllOf]. It leaves out the inputs whose loss has been accepted already.
-func (d *Description) NeedsAllOf(isAccepted func(topic string) bool) (inputs []string) {
-	for _, t := range d.Topics {
-		if t.Role == "source" && !t.Compacted && !isAccepted(t.Topic) && len(d.Gaps(map[string]Loss{t.Topic: {Beginning: true}})) > 0 {
-			inputs = append(inputs, t.Topic)
-		}
-	}
-	return inputs
+func (d *Description) NeedsAllOf(isAccepted func(topic string) bool) []string {
+	return topicsWhere(d.Topics, func(t ManifestTopic) bool {
+		return t.Role == "source" && !t.Compacted && !isAccepted(t.Topic) && len(d.Gaps(map[string]Loss{t.Topic: {Beginning: true}})) > 0
+	})
 }
 
 // LacksRecordsOf reports whether an app is already doing without some of an input's records, with the consent of its last reset.

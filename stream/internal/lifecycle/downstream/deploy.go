@@ -28,7 +28,7 @@ func warnOfRollback(ctx context.Context, c *client.Client, compared *deploy.Comp
 	for _, f := range found {
 		if f.Accept != nil {
 			why := fmt.Sprintf("%s; to allow a rollback, %s to this deploy", f.What, f.Accept.Steps())
-			compared.WarnOfRollback(deploy.RollbackRefused, writerOf(compared.Running, f.Topic), why)
+			compared.WarnOfRollback(deploy.RollbackRefused, compared.Running.Output(f.Topic).Operator, why)
 		}
 	}
 	return err
@@ -42,7 +42,7 @@ func checkCorrections(ctx context.Context, c *client.Client, compared *deploy.Co
 	rewrite := Rewrite{App: compared.App, Topics: topics, Accepted: slices.Concat(accepted, compared.AcceptedForRollback())}
 	found, err := rewrite.Find(ctx, c)
 	for _, f := range found {
-		d := deploy.Difference{Class: deploy.Safe, Operator: writerOf(compared.Program, f.Topic), What: f.What}
+		d := deploy.Difference{Class: deploy.Safe, Operator: compared.Program.Output(f.Topic).Operator, What: f.What}
 		if f.Accept != nil {
 			d.Class = deploy.Incompatible
 			d.Choices = []deploy.Choice{deploy.NewEdit(deploy.ReplaceOutput, d.Operator, 0).Noting(newTopicNote).To("leave that app unharmed", deploy.KeepsData), *f.Accept}
@@ -50,10 +50,4 @@ func checkCorrections(ctx context.Context, c *client.Client, compared *deploy.Co
 		compared.Amend([]deploy.Difference{d})
 	}
 	return err
-}
-
-// writerOf returns the operator that writes one of a program's output topics.
-func writerOf(m *deploy.Manifest, topic string) string {
-	isOutput := func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.Role == "sink" }
-	return m.Topics[slices.IndexFunc(m.Topics, isOutput)].Operator
 }

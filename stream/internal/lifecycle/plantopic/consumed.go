@@ -3,12 +3,10 @@ package plantopic
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 )
 
 // ConsumedKey returns the key of the note that [MarkConsumed] writes. A reset removes the note.
@@ -67,14 +65,10 @@ func HasReadPredecessor(ctx context.Context, c *client.Client, app, topic string
 		}
 	}
 	m, err := ReadManifest(ctx, c, app)
-	if err != nil || m == nil {
+	if err != nil || m == nil || m.Input(topic) == nil {
 		return false, err
 	}
-	i := slices.IndexFunc(m.Topics, func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.Role == "source" })
-	if i < 0 {
-		return false, nil
-	}
-	if ranWith := m.Topics[i].ID; ranWith != "" {
+	if ranWith := m.Input(topic).ID; ranWith != "" {
 		return ranWith != ManifestID(id), nil
 	}
 	consumed, err := ConsumedID(ctx, c, app, topic) // the manifest has no ID for a topic that the app itself has created

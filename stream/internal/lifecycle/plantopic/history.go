@@ -182,12 +182,7 @@ func checkRestoreLoss(ctx context.Context, c *client.Client, app, next string) e
 // case the plan has the old ID too. If the app has no plan, the topic counts as a copy only if it contains the last
 // record that the app read.
 func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program *deploy.Manifest, committed Offsets) (copied string, original bool, err error) {
-	var names []string
-	for _, t := range slices.Concat(program.Topics, program.Repartitions) {
-		if t.Role != "sink" {
-			names = append(names, t.Topic)
-		}
-	}
+	names := program.ReadTopics()
 	if len(names) == 0 || !committed.HasCheckpoint() {
 		return "", false, nil
 	}
@@ -275,27 +270,24 @@ func RefuseInput(m *deploy.Manifest, lost *report.LostRecordsError) error {
 // checkInputs returns an error if any input partition has lost records that the app already processed.
 func checkInputs(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
 	committed, err := ReadOffsets(ctx, c, program.App)
-	for _, source := range program.Topics {
-		if source.Role != "source" || err != nil {
+	if err != nil {
+		return err
+	}
+	inputs, err := c.FindTopics(ctx, program.InputTopics())
+	if err != nil {
+		return err
+	}
+	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
+		if t := inputs[p.Topic]; !t.Has(p.Partition) || committed[p].Checkpoint.TopicID != t.ID {
 			continue
 		}
-		topics, err := c.Topics(ctx, source.Topic)
-		if err != nil {
+		if lost, err := CheckInput(ctx, c, p, committed[p]); err != nil {
 			return err
-		}
-		t := topics[source.Topic]
-		for i := 0; t != nil && i < len(t.Partitions); i++ {
-			p := client.Partition{Topic: t.Name, Partition: int32(i)}
-			if o, ok := committed[p]; ok && o.Checkpoint.TopicID == t.ID {
-				if lost, err := CheckInput(ctx, c, p, o); err != nil {
-					return err
-				} else if lost != nil {
-					return RefuseInput(program, lost)
-				}
-			}
+		} else if lost != nil {
+			return RefuseInput(program, lost)
 		}
 	}
-	return err
+	return nil
 }
 
 // CompareHistory adds a refusal to compared if the app must not resume from its data on this cluster.

@@ -23,12 +23,7 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 		return nil, err
 	}
 	h := &deploy.History{Commits: commits, Pending: o.Pending, AtLeastOnce: o.AtLeastOnce}
-	var inputs []string
-	for _, t := range slices.Concat(running.Topics, program.Topics) {
-		if t.Role == "source" && !slices.Contains(inputs, t.Topic) {
-			inputs = append(inputs, t.Topic)
-		}
-	}
+	inputs := slices.Compact(slices.Sorted(slices.Values(append(running.InputTopics(), program.InputTopics()...))))
 	h.Losses, err = ReadLosses(ctx, c, running, inputs, commits)
 	if err != nil {
 		return nil, err

@@ -16,7 +16,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/printable"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
@@ -85,7 +84,7 @@ func WriterOf(ctx context.Context, c *client.Client, topic string) (string, erro
 		if err != nil {
 			return "", err
 		}
-		if m != nil && slices.ContainsFunc(m.Topics, func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.HoldsDeadLetters() }) {
+		if m != nil && slices.Contains(m.DeadLetterTopics(), topic) {
 			confirmed = append(confirmed, app)
 		}
 	}
@@ -362,7 +361,7 @@ func (r *redrive) checkReads(ctx context.Context, source string) error {
 	if slices.Contains(m.Redrives, source) {
 		return nil
 	}
-	if slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool { return t.Topic == source && t.Role != "sink" }) {
+	if slices.Contains(m.ReadTopics(), source) {
 		return fmt.Errorf("the app would not read the dead letters, because no operator downstream of topic %q still has the DeadLetter policy: "+
 			"deploy the program with that policy first, or discard them", source)
 	}

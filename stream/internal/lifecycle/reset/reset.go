@@ -99,9 +99,6 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	inputs := make(map[string]bool)
 	for _, t := range r.manifest.Topics {
 		inputs[t.Topic] = inputs[t.Topic] || t.Role == "source"
-		if t.HoldsDeadLetters() {
-			r.report.DeadLetters = append(r.report.DeadLetters, t.Topic)
-		}
 		if t.Feed != "" {
 			r.report.Sources = append(r.report.Sources, t.Feed)
 		}
@@ -145,13 +142,13 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	return errors.Join(r.checkRisks(ctx, committed), r.checkDownstream(ctx))
 }
 
-// checkScope completes the report's dead-letter topics, and returns an error unless the reset may touch all of its topics.
+// checkScope fills in the report's dead-letter topics, and returns an error unless the reset may touch all of its topics.
 func (r *reset) checkScope(ctx context.Context, topics map[string]*client.Topic, inputs []client.Partition) error {
 	redriven, err := plantopic.RedrivenTopics(ctx, r.cfg.Client, r.cfg.ID)
 	if err != nil {
 		return err
 	}
-	letters := slices.Concat(r.report.DeadLetters, r.replaced.DeadLetters, redriven)
+	letters := slices.Concat(r.manifest.DeadLetterTopics(), r.replaced.DeadLetters, redriven)
 	letters = slices.DeleteFunc(letters, func(name string) bool { return topics[name] == nil })
 	r.report.DeadLetters = slices.Compact(slices.Sorted(slices.Values(letters)))
 	read := slices.Clone(r.report.DeadLetters)

@@ -242,7 +242,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 // hasLetters reports whether the app sends dead letters to a topic, or has redriven some from it.
 func (a *app) hasLetters(name string) bool {
 	_, hasRedriven := a.Notes[plantopic.RedrivenKey(a.ID, name)]
-	return hasRedriven || slices.ContainsFunc(a.plan().Topics, func(t deploy.ManifestTopic) bool { return t.Topic == name && t.HoldsDeadLetters() })
+	return hasRedriven || slices.Contains(a.plan().DeadLetterTopics(), name)
 }
 
 // noteLoss sets s.loss, unless the operator has accepted losses.

@@ -35,9 +35,8 @@ func (c *Checker) checkSetByOthers(ctx context.Context) error {
 	}
 	mine := c.topics.Manifest()
 	feeds := mine.StateByInput(nil)
-	for _, input := range mine.Topics {
-		topic := input.Topic
-		if input.Role != "source" || !committed.HasForeign(topic) {
+	for _, topic := range mine.InputTopics() {
+		if !committed.HasForeign(topic) {
 			continue
 		}
 		if err := c.checkKeptInput(ctx, topic); err != nil {
