@@ -62,11 +62,6 @@ func (c *Change) leavesSnapshot(store string) bool {
 }
 
 // ReplacedChangelogs returns the new changelog topics of the stores that are replaced.
-func (c *Change) ReplacedChangelogs() (topics []string) {
-	for _, s := range c.new.Stores {
-		if c.isReplaced(s.Name) {
-			topics = append(topics, s.Changelog)
-		}
-	}
-	return topics
+func (c *Change) ReplacedChangelogs() []string {
+	return ChangelogsWhere(c.new.Stores, func(s *ManifestStore) bool { return c.isReplaced(s.Name) })
 }

@@ -136,11 +136,11 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 	retired := c.old.retired(storePlace(o.Store))
 	heldRecords := retired != nil && retired.Held
 	switch {
-	case heldRecords && now.isReplaceable():
+	case heldRecords && now.IsReplaceable():
 		return "re-added"
 	case o.onlyHolds(): // waiting records are never recomputed
 		return ""
-	case !now.isReplaceable() && slices.Equal(was.ownVersions(), now.ownVersions()): // changes upstream don't affect a store that can't be replaced
+	case !now.IsReplaceable() && slices.Equal(was.ownVersions(), now.ownVersions()): // changes upstream don't affect a store that can't be replaced
 		return ""
 	case find(c.old.Stores, o.Store) == nil:
 		return "re-added"
@@ -150,14 +150,14 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 	return c.whyMixed(o)
 }
 
-// isReplaceable reports whether a deploy may give the store a new changelog.
-func (s *ManifestStore) isReplaceable() bool { return s.Changelog != "" && !s.Permanent }
+// IsReplaceable reports whether a deploy may give the store a new changelog.
+func (s *ManifestStore) IsReplaceable() bool { return s.Changelog != "" && !s.Permanent }
 
 // areReplaceable reports whether the stores of some operators are all either new or replaceable.
 func (c *Change) areReplaceable(operators []*ManifestOperator) bool {
 	return !slices.ContainsFunc(operators, func(o *ManifestOperator) bool {
 		was := c.old.anyStore(o.Store)
-		return was != nil && (was.Permanent || !find(c.new.Stores, o.Store).isReplaceable())
+		return was != nil && (was.Permanent || !find(c.new.Stores, o.Store).IsReplaceable())
 	})
 }
 

@@ -60,7 +60,7 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 		changes.add(Incompatible, now.Operator, "", "PartitionedBy moves the keys of topic "+topic+" to other partitions", "")
 	}
 	// The values in a queue, a join or a Permanent store aren't computed from the input, so zero is right for a field that is added.
-	takesNewFields := o.onlyHolds() || isJoin || !now.isReplaceable()
+	takesNewFields := o.onlyHolds() || isJoin || !now.IsReplaceable()
 	typeComparison{differenceList: &changes.differenceList, operator: now.Operator, takesNewFields: takesNewFields, dropsFields: isJoin, nextMigration: was.nextMigration()}.
 		compare(c.storedContents(was, now), now.contents())
 
@@ -81,7 +81,7 @@ func (c *comparison) storeChanges(was, now *ManifestStore) []Difference {
 		changed(Safe, "the history", duration(was.RetentionMS), duration(now.RetentionMS), "versions that have been deleted won't return")
 	}
 	changed(Safe, "the time-to-live", was.TTL, now.TTL, "this also applies to existing rows")
-	if !was.isReplaceable() || !now.isReplaceable() {
+	if !was.IsReplaceable() || !now.IsReplaceable() {
 		changed(Incompatible, "its changelog", cmp.Or(was.Changelog, "none"), cmp.Or(now.Changelog, "none"), "")
 	}
 	return changes.found
@@ -114,7 +114,7 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 		// A topic that is new to the app will be read from its start, so the store misses nothing.
 		gainsReadTopic := slices.ContainsFunc(b.topics, func(topic string) bool { return !slices.Contains(a.topics, topic) && c.hasRead(topic) })
 		keepsTopic := slices.ContainsFunc(a.topics, func(topic string) bool { return slices.Contains(b.topics, topic) })
-		missesRecords := gainsReadTopic && !o.onlyHolds() && now.isReplaceable()
+		missesRecords := gainsReadTopic && !o.onlyHolds() && now.IsReplaceable()
 		switchesTopics := !keepsTopic && a.topics != nil && b.topics != nil
 		topicsDiffer := missesRecords || switchesTopics
 		keysDiffer := a.keys != b.keys && a.keys != "" && b.keys != "" && o.State != prop.Queue
@@ -143,7 +143,7 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 func (c *comparison) partlySkippedInput(was, now *ManifestStore) string {
 	o := find(c.new.Operators, now.Operator)
 	isInUse := find(c.old.Stores, was.Name) != nil
-	if !isInUse || o.onlyHolds() || !now.isReplaceable() || was.isIndex() || c.migrates(was, now) {
+	if !isInUse || o.onlyHolds() || !now.IsReplaceable() || was.isIndex() || c.migrates(was, now) {
 		return ""
 	}
 	for _, topic := range c.new.inputsFeeding(o) {

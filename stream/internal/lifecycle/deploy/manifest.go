@@ -362,7 +362,7 @@ func (m *Manifest) IsRecorded() bool { return m != nil && len(m.Operators) > 0 }
 
 // Forget removes the stores and repartitions whose topics do not exist any more, as after a prune.
 func (m *Manifest) Forget(exists func(topic string) bool) {
-	gone := func(s ManifestStore) bool { return s.Changelog != "" && !s.Permanent && !exists(s.Changelog) }
+	gone := func(s ManifestStore) bool { return s.IsReplaceable() && !exists(s.Changelog) }
 	goneTopic := func(t ManifestTopic) bool { return !exists(t.Topic) }
 	for _, topic := range slices.DeleteFunc(m.SinkTopics(), exists) {
 		m.Renew(topic)
@@ -396,17 +396,27 @@ func (m *Manifest) SinkTopics() []string {
 // InternalTopics returns the sorted names of the internal topics, including retired ones but excluding permanent stores'
 // topics.
 func (m *Manifest) InternalTopics() []string {
-	var names []string
-	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
-		if s.Changelog != "" && !s.Permanent {
-			names = append(names, s.Changelog)
-		}
-	}
+	names := ChangelogsWhere(slices.Concat(m.Stores, m.RetiredStores), (*ManifestStore).IsReplaceable)
 	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
 		names = append(names, t.Topic)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
+}
+
+// permanentTopics returns the changelogs of the Permanent stores, including the retired ones.
+func (m *Manifest) permanentTopics() []string {
+	return ChangelogsWhere(slices.Concat(m.Stores, m.RetiredStores), func(s *ManifestStore) bool { return s.Permanent })
+}
+
+// ChangelogsWhere returns the changelogs of the stores that match.
+func ChangelogsWhere(stores []ManifestStore, matches func(*ManifestStore) bool) (topics []string) {
+	for i := range stores {
+		if s := &stores[i]; matches(s) {
+			topics = append(topics, s.Changelog)
+		}
+	}
+	return topics
 }
 
 // RedriveTopics returns the topics to which the dead letters of the app can be redriven. They exist only after a redrive.
@@ -423,12 +433,7 @@ func (d *Description) RedriveTopics() (topics []string) {
 // CreatedTopics returns all topics that Leat may have created for the app. Their names satisfy [plan.IsCreatedName], except for
 // the changelogs of permanent stores, which the program names.
 func (m *Manifest) CreatedTopics() []string {
-	topics := slices.Concat(m.InternalTopics(), m.RedriveTopics(), []string{plan.ManifestTopicName(m.App), plan.ProgressTopic(m.App)})
-	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
-		if s.Permanent {
-			topics = append(topics, s.Changelog)
-		}
-	}
+	topics := slices.Concat(m.InternalTopics(), m.RedriveTopics(), []string{plan.ManifestTopicName(m.App), plan.ProgressTopic(m.App)}, m.permanentTopics())
 	for _, t := range m.Topics {
 		if t.Feed != "" {
 			topics = append(topics, t.Topic, plan.PositionTopic(m.App, t.Feed))

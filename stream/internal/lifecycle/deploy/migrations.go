@@ -132,7 +132,7 @@ func (c *Change) migrates(was, now *ManifestStore) bool {
 // it has run, so a retired store can still mix versions.
 func (c *Change) rewrites(was, now *ManifestStore) bool {
 	isUniform := func(t plan.StoredType) bool { return t.Uniform }
-	if was == nil || !now.isReplaceable() || !slices.ContainsFunc(now.Types, isUniform) {
+	if was == nil || !now.IsReplaceable() || !slices.ContainsFunc(now.Types, isUniform) {
 		return false
 	}
 	return was.hasTags() || c.migrates(was, now)

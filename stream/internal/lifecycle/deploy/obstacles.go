@@ -99,7 +99,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 func (d *Description) checkReplayable(o *ManifestOperator) obstacle {
 	s := find(d.Stores, o.Store)
 	switch {
-	case s != nil && !s.isReplaceable():
+	case s != nil && !s.IsReplaceable():
 		return because("store %q holds facts that don't come from the input", s.Name)
 	case o.Calls == prop.ForAnswers:
 		return because("operator %q would repeat its calls", o.Name)

@@ -333,7 +333,7 @@ func (c *Change) whyNotCorrectable(table, sink *ManifestOperator, previous *Mani
 		return "the key type or the window has changed"
 	case c.movesKeys(previous, now):
 		return "the keys move to other partitions"
-	case !previous.isReplaceable():
+	case !previous.IsReplaceable():
 		return "the table is Permanent"
 	}
 	return ""

@@ -178,5 +178,5 @@ func (l *Ledger) KeepsForRollback(changelog string) (until time.Time, ok bool) {
 
 // storeOfPrevious returns the retired store that the previous program used under a name, or nil.
 func (l *Ledger) storeOfPrevious(name string) *ManifestStore {
-	return findFunc(l.RetiredStores, func(s ManifestStore) bool { return s.isReplaceable() && s.Changelog == l.Previous.Changelogs[name] })
+	return findFunc(l.RetiredStores, func(s ManifestStore) bool { return s.IsReplaceable() && s.Changelog == l.Previous.Changelogs[name] })
 }

@@ -133,7 +133,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		}
 		c.isMigrated[s.Name] = c.decisions[o.Store].Action == Migrate
 		switch action := c.decisions[o.Store].Action; {
-		case !s.isReplaceable():
+		case !s.IsReplaceable():
 		case action == Migrate && c.rewrites(c.definitions(o)):
 			c.fillIn(r, s, &replacement{missingUntil: plan.NoTime})
 		case action == Replay, action == Refill:
@@ -257,7 +257,7 @@ func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
 func (c *comparison) followsRebuilds(o *ManifestOperator) bool {
 	was := find(c.old.Stores, o.Store)
 	now := find(c.new.Stores, o.Store)
-	if was == nil || o.onlyHolds() || !now.isReplaceable() {
+	if was == nil || o.onlyHolds() || !now.IsReplaceable() {
 		return false
 	}
 	return !c.migrates(was, now) && c.decisions[o.Store].Action != StartEmpty
@@ -272,7 +272,7 @@ func (s *ManifestStore) contents() contents { return contents{s.Key, s.Value, s.
 
 // setRebuild gives a store the changelog of a rebuild, or its original changelog if id is "".
 func (s *ManifestStore) setRebuild(app, id string) {
-	if s.isReplaceable() {
+	if s.IsReplaceable() {
 		s.Rebuild = id
 		s.Changelog = plan.ChangelogTopic(app, state.Spec{Name: s.Name, Rebuild: id})
 	}

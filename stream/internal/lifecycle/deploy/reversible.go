@@ -49,7 +49,7 @@ func (c *Comparison) JudgeRollback(history *History) {
 
 	c.Rollback = RollbackWorks
 	for _, d := range reverse.Decisions {
-		if d.Action == StartEmpty && d.obstacle.why != "" && find(previous.Stores, d.Store).isReplaceable() {
+		if d.Action == StartEmpty && d.obstacle.why != "" && find(previous.Stores, d.Store).IsReplaceable() {
 			c.WarnOfRollback(RollbackIncomplete, find(previous.Stores, d.Store).Operator, "its store would start empty, because "+d.obstacle.why)
 		}
 	}

@@ -111,7 +111,7 @@ func (m *Manifest) Rewind(outputs []KeyedOutput, commits Commits, topicIDs map[s
 	for _, output := range outputs {
 		for _, c := range r.writersOfRows(output) {
 			was := m.anyStore(c.Previous)
-			if id, isDeleted := topicIDs[was.Changelog]; isDeleted && was.isReplaceable() {
+			if id, isDeleted := topicIDs[was.Changelog]; isDeleted && was.IsReplaceable() {
 				list = append(list, Correction{Store: c.Store, Output: c.Output, Previous: r.addCopy(*was, c.Store, id)})
 			}
 		}

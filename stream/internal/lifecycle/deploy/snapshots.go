@@ -22,7 +22,7 @@ func (c *comparison) takeSnapshots(r *Rebuild) {
 	for _, o := range c.old.walk(namesOf(retired), c.old.feeders) {
 		was, now := c.definitions(o)
 		isBounded := !o.mixesRecords() || areOfJoin(o.Windows)
-		if was == nil || now == nil || !isBounded || !now.isReplaceable() || c.decisions[o.Store].Action != Keep {
+		if was == nil || now == nil || !isBounded || !now.IsReplaceable() || c.decisions[o.Store].Action != Keep {
 			continue
 		}
 		for i := range c.new.Stores {

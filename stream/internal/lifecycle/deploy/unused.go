@@ -9,13 +9,8 @@ import (
 // UnusedTopics returns the internal topics that earlier programs have left behind, in sorted order. Some may already
 // be deleted. Permanent stores, which include an entity's topics, never count as unused.
 func (m *Manifest) UnusedTopics() []string {
-	return slices.DeleteFunc(m.InternalTopics(), func(name string) bool { return m.isPermanent(name) || m.Uses(name) })
-}
-
-// isPermanent reports whether a topic belongs to a Permanent store of this program or an earlier one.
-func (m *Manifest) isPermanent(topic string) bool {
-	hasTopic := func(s ManifestStore) bool { return s.Permanent && s.Changelog == topic }
-	return slices.ContainsFunc(m.Stores, hasTopic) || slices.ContainsFunc(m.RetiredStores, hasTopic)
+	permanent := m.permanentTopics()
+	return slices.DeleteFunc(m.InternalTopics(), func(name string) bool { return slices.Contains(permanent, name) || m.Uses(name) })
 }
 
 // Uses reports whether the program reads or writes a topic.

@@ -368,11 +368,7 @@ func (r *rescale) commit(ctx context.Context, basis *offline.Basis) (*offline.Op
 	if err != nil {
 		return nil, err
 	}
-	var remaining plantopic.Work
-	for _, s := range m.Stores {
-		if s.Permanent && slices.Contains(split, s.Changelog) {
-			remaining.Filled = append(remaining.Filled, s.Changelog)
-		}
-	}
+	isFilled := func(s *deploy.ManifestStore) bool { return s.Permanent && slices.Contains(split, s.Changelog) }
+	remaining := plantopic.Work{Filled: deploy.ChangelogsWhere(m.Stores, isFilled)}
 	return basis.Commit(ctx, offline.Change{Kind: transition.Rescale, Manifest: encoded, Work: remaining, Detail: r.work})
 }

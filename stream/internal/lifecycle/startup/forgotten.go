@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
@@ -39,7 +40,8 @@ func (c *Checker) CheckOffsets(ctx context.Context) error {
 
 // checkNeverCommitted returns [ErrOffsetsForgotten] with a remedy if it finds proof that the app has committed offsets.
 func (c *Checker) checkNeverCommitted(ctx context.Context) error {
-	changelogs := c.guardedChangelogs()
+	// These changelogs' records are always committed together with offsets. A permanent store's records can predate the app.
+	changelogs := deploy.ChangelogsWhere(c.topics.Manifest().Stores, (*deploy.ManifestStore).IsReplaceable)
 	remedy := fmt.Sprintf("start the app over with `leat app reset %s`", c.app)
 	inputs, _, _ := c.topics.Plan().Topics(c.app)
 	inputs = slices.DeleteFunc(inputs, c.topics.Internal)
@@ -65,17 +67,6 @@ func (c *Checker) checkNeverCommitted(ctx context.Context) error {
 		remedy = fmt.Sprintf("choose where it continues with `leat app reset %s --to TIME`, or leave out --to to process all input again", c.app)
 	}
 	return fmt.Errorf("%w: the app has read topic %s before: %s", ErrOffsetsForgotten, consumed, remedy)
-}
-
-// guardedChangelogs returns the changelogs whose records are always committed together with offsets. It excludes
-// permanent stores, whose records can predate the app.
-func (c *Checker) guardedChangelogs() (changelogs []string) {
-	for _, s := range c.topics.Manifest().Stores {
-		if s.Changelog != "" && !s.Permanent {
-			changelogs = append(changelogs, s.Changelog)
-		}
-	}
-	return changelogs
 }
 
 // inputChanged reports whether a topic that the app reads was deleted and created again since the last start. Its offsets may be deleted with it.

@@ -59,19 +59,14 @@ func (c *Checker) checkSetByOthers(ctx context.Context) error {
 }
 
 // recomputableChangelogs returns the changelogs of some operators' stores, except for Permanent ones.
-func recomputableChangelogs(m *deploy.Manifest, operators []string) (changelogs []string) {
+func recomputableChangelogs(m *deploy.Manifest, operators []string) []string {
 	owners := slices.Clone(operators)
 	for _, o := range m.Operators {
 		if o.Store == "" && slices.Contains(operators, o.Name) {
 			owners = append(owners, o.Inputs...) // a processor's stores are among its inputs
 		}
 	}
-	for _, s := range m.Stores {
-		if s.Changelog != "" && !s.Permanent && slices.Contains(owners, s.Operator) {
-			changelogs = append(changelogs, s.Changelog)
-		}
-	}
-	return changelogs
+	return deploy.ChangelogsWhere(m.Stores, func(s *deploy.ManifestStore) bool { return s.IsReplaceable() && slices.Contains(owners, s.Operator) })
 }
 
 // checkKeptInput returns an error if another program's offset in a topic affects a Permanent store. A reset can't repair that,
