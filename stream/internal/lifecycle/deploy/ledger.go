@@ -214,11 +214,9 @@ func (e Entry) reads(topic, id string) bool {
 // put adds or replaces an entry. Manifests are copied shallowly, so it leaves the previous slice unchanged.
 func (l *Ledger) put(e Entry) {
 	others := slices.DeleteFunc(slices.Clone(l.Entries), func(other Entry) bool { return other.Place == e.Place })
-	i, _ := slices.BinarySearchFunc(others, e, byPlace)
+	i, _ := slices.BinarySearchFunc(others, e, byName)
 	l.Entries = slices.Insert(others, i, e)
 }
-
-func byPlace(a, b Entry) int { return strings.Compare(a.Place, b.Place) }
 
 // merged returns a new map with the contents of both, or nil if they are empty. If a key is in both, newer wins.
 func merged[K comparable, V any](older, newer map[K]V) map[K]V {

@@ -245,7 +245,7 @@ func NewManifest(p *plan.Physical, app string, partitions map[string]int32) *Man
 	slices.SortStableFunc(m.Topics, func(a, b ManifestTopic) int {
 		return strings.Compare(a.Topic+" "+a.Role, b.Topic+" "+b.Role)
 	})
-	slices.SortStableFunc(m.Operators, func(a, b ManifestOperator) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(m.Operators, byName)
 	m.Declared = slices.DeleteFunc(slices.Sorted(maps.Keys(p.Declared)), m.Uses)
 	d.noteVersions()
 	d.noteCollected(p.Rebuilds)
@@ -340,13 +340,23 @@ func (d draft) addStores(s *plan.SubTopology, partitions map[string]int32) {
 	}
 }
 
+// Clone returns a copy in which the stores, topics and entries can be replaced, and their fields assigned. All other lists and maps
+// are shared, including the operators, which keep their addresses.
+func (m Manifest) Clone() *Manifest {
+	m.Topics = slices.Clone(m.Topics)
+	m.Stores = slices.Clone(m.Stores)
+	m.RetiredStores = slices.Clone(m.RetiredStores)
+	m.Repartitions = slices.Clone(m.Repartitions)
+	m.RetiredRepartitions = slices.Clone(m.RetiredRepartitions)
+	m.Entries = slices.Clone(m.Entries)
+	return &m
+}
+
 func (m *Manifest) sortOwn() {
-	stores := func(a, b ManifestStore) int { return strings.Compare(a.Name, b.Name) }
-	topics := func(a, b ManifestTopic) int { return strings.Compare(a.Topic, b.Topic) }
-	slices.SortStableFunc(m.Stores, stores)
-	slices.SortStableFunc(m.RetiredStores, stores)
-	slices.SortStableFunc(m.Repartitions, topics)
-	slices.SortStableFunc(m.RetiredRepartitions, topics)
+	slices.SortStableFunc(m.Stores, byName)
+	slices.SortStableFunc(m.RetiredStores, byName)
+	slices.SortStableFunc(m.Repartitions, byName)
+	slices.SortStableFunc(m.RetiredRepartitions, byName)
 }
 
 // Durable reports whether the manifest has anything that a later plan needs to know.
@@ -614,6 +624,8 @@ func (s *ManifestStore) isIndex() bool { return s.Layout == plan.IndexFormat }
 
 // named is an item that [Compare] finds by its name.
 type named interface{ name() string }
+
+func byName[T named](a, b T) int { return strings.Compare(a.name(), b.name()) }
 
 func (s ManifestStore) name() string    { return s.Name }
 func (t ManifestTopic) name() string    { return t.Topic }

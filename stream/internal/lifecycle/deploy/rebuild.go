@@ -307,10 +307,8 @@ func (m *Manifest) Rebuilds() map[string]string {
 // withChangelogsOf returns a copy of a program's manifest in which the stores have the changelogs that the app uses now.
 func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
 	ids := running.Rebuilds()
-	bound := *m
+	bound := m.Clone()
 	draft{&bound.Description}.noteCollected(ids)
-	bound.Repartitions = slices.Clone(m.Repartitions)
-	bound.Stores = slices.Clone(m.Stores)
 	for i := range bound.Stores {
 		s := &bound.Stores[i]
 		s.Migrated = s.lastMigration()
@@ -321,7 +319,7 @@ func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
 			s.setRebuild(m.App, ids[s.Name])
 		}
 	}
-	return &bound
+	return bound
 }
 
 // Pins returns the serving program's version of a windowed store, or nil if it has no comparable store. A rebuild

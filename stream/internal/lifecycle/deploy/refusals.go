@@ -172,14 +172,12 @@ func (e Edit) overrides(other Edit) bool {
 // differencesAfter repeats the comparison with some edits. If an edit doesn't show in a manifest, it
 // is trusted to resolve the refusals that recommend it.
 func (a *adviser) differencesAfter(edits []Edit) []Difference {
-	edited := *a.Program
+	edited := a.Program.Clone()
 	edited.Operators = slices.Clone(edited.Operators)
-	edited.Stores = slices.Clone(edited.Stores)
-	edited.Repartitions = slices.Clone(edited.Repartitions)
 	for _, e := range edits {
 		e.apply(draft{&edited.Description}, cmp.Or(a.Running, &Manifest{}))
 	}
-	compared, err := a.compare(&edited)
+	compared, err := a.compare(edited)
 	if err != nil {
 		a.err = err
 		return nil

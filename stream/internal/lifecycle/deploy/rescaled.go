@@ -9,11 +9,8 @@ import (
 
 // Rescaled returns a copy of the manifest in which some topics, and the stores that they feed, have a new partition count.
 func (m *Manifest) Rescaled(topics []string, partitions int32) *Manifest {
-	next := *m
+	next := m.Clone()
 	next.RescaledTo = partitions
-	next.Topics = slices.Clone(m.Topics)
-	next.Repartitions = slices.Clone(m.Repartitions)
-	next.Stores = slices.Clone(m.Stores)
 	isSplit := func(topic string) bool { return slices.Contains(topics, topic) }
 	for _, list := range [][]ManifestTopic{next.Topics, next.Repartitions} {
 		for i := range list {
@@ -27,7 +24,7 @@ func (m *Manifest) Rescaled(topics []string, partitions int32) *Manifest {
 			next.Stores[i].Partitions = partitions
 		}
 	}
-	return &next
+	return next
 }
 
 // WithCopies returns a copy of the manifest in which some changelogs are retired, and replaced by copies. The copies
@@ -36,9 +33,7 @@ func (m *Manifest) Rescaled(topics []string, partitions int32) *Manifest {
 // A copy has all of its original's rows and tombstones. So unlike after a rebuild, the stores keep their history, and
 // whatever refers to an original now refers to its copy.
 func (m *Manifest) WithCopies(changelogs []string, id string) *Manifest {
-	next := *m
-	next.Stores = slices.Clone(m.Stores)
-	next.RetiredStores = slices.Clone(m.RetiredStores)
+	next := m.Clone()
 	copies := map[string]string{}
 	for i, original := range m.Stores {
 		if !slices.Contains(changelogs, original.Changelog) {
@@ -63,7 +58,6 @@ func (m *Manifest) WithCopies(changelogs []string, id string) *Manifest {
 		}
 		return byStore
 	}
-	next.Entries = slices.Clone(next.Entries)
 	for i, e := range next.Entries {
 		next.Entries[i].Changelogs = followCopies(e.Changelogs)
 	}
@@ -71,5 +65,5 @@ func (m *Manifest) WithCopies(changelogs []string, id string) *Manifest {
 		next.Previous = new(*m.Previous)
 		next.Previous.Changelogs = followCopies(m.Previous.Changelogs)
 	}
-	return &next
+	return next
 }

@@ -97,8 +97,7 @@ func (c *Comparison) reversed(history *History, leftInFlight []string) *Comparis
 	later := *cmp.Or(history, &History{})
 	change := *c.Change
 	change.LeftInFlight = leftInFlight
-	change.new = new(*c.Program)
-	change.new.Repartitions = slices.Clone(c.Program.Repartitions)
+	change.new = c.Program.Clone()
 	for i := range change.new.Repartitions {
 		change.new.Repartitions[i].InFlight = nil
 	}
@@ -106,16 +105,15 @@ func (c *Comparison) reversed(history *History, leftInFlight []string) *Comparis
 	later.Commits = later.Commits.advanced(deployed)
 	later.LostTombstones = nil
 
-	previous := *c.Running
+	previous := c.Running.Clone()
 	previous.Ledger = Ledger{}
-	previous.Topics = slices.Clone(previous.Topics)
 	for i, t := range previous.Topics {
 		if now := c.Program.topic(t); now != nil { // a recorded manifest lacks the facts that each start reads from the cluster
 			previous.Topics[i].Compacted = now.Compacted
 			previous.Topics[i].Formats = now.Formats
 		}
 	}
-	return NewComparison(deployed.withChangelogsOf(deployed), &previous, &later)
+	return NewComparison(deployed.withChangelogsOf(deployed), previous, &later)
 }
 
 // whyNeedsDrain returns the first reason why a deploy can be refused if the running program stops in the middle of its

@@ -66,8 +66,8 @@ func (l *Ledger) KeepStores(later *Ledger, isKept func(store string) bool) {
 // TopicCopy has the [ManifestTopic.ID] of a topic and of its copy, in which the records have other offsets.
 type TopicCopy struct{ OriginalID, ID string }
 
-// Translate updates the topic IDs after some topics have been copied, and forgets the offsets of earlier deploys. A manifest
-// from which m was copied shallowly stays unchanged.
+// Translate updates the topic IDs after some topics have been copied, and forgets the offsets of earlier deploys. If m is a
+// [Manifest.Clone], the original stays unchanged.
 func (m *Manifest) Translate(copies map[string]TopicCopy) {
 	translateID := func(topic, id string) string {
 		if c, isCopied := copies[topic]; isCopied && c.OriginalID == id {
@@ -78,7 +78,6 @@ func (m *Manifest) Translate(copies map[string]TopicCopy) {
 	m.Previous = nil
 	m.LastCut = nil
 	m.Restore.Sinks = nil // the copies lack the rows that a sweep would have to keep
-	m.Topics = slices.Clone(m.Topics)
 	for i, t := range m.Topics {
 		m.Topics[i].ID = translateID(t.Topic, t.ID)
 	}
@@ -86,7 +85,6 @@ func (m *Manifest) Translate(copies map[string]TopicCopy) {
 	for topic, id := range m.Compacted {
 		m.Compacted[topic] = translateID(topic, id)
 	}
-	m.Entries = slices.Clone(m.Entries)
 	for i := range m.Entries {
 		e := &m.Entries[i]
 		e.Changelogs = nil // the copies lack tombstones

@@ -26,10 +26,9 @@ func (s *Succession) Manifest() *Manifest { return s.new }
 // The old manifest must exclude stores whose changelogs have been deleted, and is empty if the app had no state. If the two
 // structures differ, commits must be the previous program's final commits.
 func (c Change) Succeed(commits Commits) *Succession {
-	old, m := c.old, new(*c.new)
+	old, m := c.old, c.new.Clone()
 	c.new = m
 	s := &Succession{Change: &c, commits: commits, backfilled: old.backfilled(commits)}
-	m.Repartitions = slices.Clone(m.Repartitions)
 	m.Ranks = keepRanks(m.Ranks, old.Ranks)
 	m.Ledger = Ledger{
 		Generation:   old.Generation,

@@ -88,12 +88,7 @@ func findKept(plans ...*deploy.Manifest) kept {
 
 // merge combines two manifests. It takes the kept parts from present, and everything else from saved.
 func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
-	m := *saved
-	m.Topics = slices.Clone(m.Topics)
-	m.Stores = slices.Clone(m.Stores)
-	m.RetiredStores = slices.Clone(m.RetiredStores)
-	m.Repartitions = slices.Clone(m.Repartitions)
-	m.RetiredRepartitions = slices.Clone(m.RetiredRepartitions)
+	m := saved.Clone()
 	if len(k) > 0 {
 		m.Generation = max(m.Generation, present.Generation)
 	}
@@ -130,7 +125,7 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 			m.RetiredRepartitions = append(m.RetiredRepartitions, now)
 		}
 	}
-	return &m
+	return m
 }
 
 // outputs lists the topics and sinks that a plan's rewound parts write to, in the format of [deploy.Description.Outputs].

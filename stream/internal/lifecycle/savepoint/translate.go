@@ -41,15 +41,14 @@ func (tr translation) translate(a *app) (*app, error) {
 	if err := tr.translateNotes(out); err != nil || a.Manifest == nil {
 		return out, err
 	}
-	m := *a.Manifest
-	out.Manifest = &m
-	m.Repartitions = tr.inFlight(m.Repartitions)
-	m.RetiredRepartitions = tr.inFlight(m.RetiredRepartitions)
+	out.Manifest = a.Manifest.Clone()
+	tr.translateInFlight(out.Manifest.Repartitions)
+	tr.translateInFlight(out.Manifest.RetiredRepartitions)
 	copied := map[string]deploy.TopicCopy{}
 	for name, id := range tr.ids {
 		copied[name] = deploy.TopicCopy{OriginalID: base64.RawURLEncoding.EncodeToString(tr.topic(name).ID), ID: base64.RawURLEncoding.EncodeToString(id[:])}
 	}
-	m.Translate(copied)
+	out.Manifest.Translate(copied)
 	return out, nil
 }
 
@@ -61,9 +60,8 @@ func (tr translation) all(topic string, offsets []int64) (translated []int64) {
 	return translated
 }
 
-// inFlight returns a copy of topics in which the offsets of the records in flight are translated.
-func (tr translation) inFlight(topics []deploy.ManifestTopic) []deploy.ManifestTopic {
-	topics = slices.Clone(topics)
+// translateInFlight translates the offsets of the records in flight in a cloned manifest's topics.
+func (tr translation) translateInFlight(topics []deploy.ManifestTopic) {
 	for i := range topics {
 		t := &topics[i]
 		if _, copied := tr.ids[t.Topic]; !copied {
@@ -74,7 +72,6 @@ func (tr translation) inFlight(topics []deploy.ManifestTopic) []deploy.ManifestT
 			t.InFlight[j].Ends = tr.all(t.Topic, t.InFlight[j].Ends)
 		}
 	}
-	return topics
 }
 
 // shifts computes [checkpoint.Input.Shift] for each copied input. All of an input's partitions share one shift,
