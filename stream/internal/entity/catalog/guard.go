@@ -351,5 +351,5 @@ func (g *Guard) checkMessages(ctx context.Context, types []entityinfo.Type, app 
 func (g *Guard) refusal(what string, choices ...deploy.Choice) deploy.Difference {
 	removed := deploy.Manual("declare it with Removed").If("a field is no longer needed")
 	removed.Cost = deploy.LosesSomeData
-	return deploy.Difference{Class: deploy.Incompatible, Operator: g.Entity.Name, What: what, Choices: append(choices, removed)}
+	return deploy.Refusal(g.Entity.Name, what, append(choices, removed)...)
 }

@@ -158,9 +158,14 @@ func (c *differenceList) add(class Class, operator, topic, what, do string) *Dif
 	return &c.found[len(c.found)-1]
 }
 
+// Refusal returns an incompatible difference.
+func Refusal(operator, what string, choices ...Choice) Difference {
+	return Difference{Class: Incompatible, Operator: operator, What: what, Choices: choices}
+}
+
 // refuse adds an incompatible difference, and returns it.
 func (c *differenceList) refuse(operator, what string, choices ...Choice) *Difference {
-	c.found = append(c.found, Difference{Class: Incompatible, Operator: operator, What: what, Choices: choices})
+	c.found = append(c.found, Refusal(operator, what, choices...))
 	return &c.found[len(c.found)-1]
 }
 

@@ -74,11 +74,8 @@ func NewComparison(running, program *Manifest, history *History) *Comparison {
 
 // RefuseHistory refuses to write an output's history, because its topic isn't empty.
 func (c *Comparison) RefuseHistory(topic string) {
-	c.Amend([]Difference{{
-		Class: Incompatible, Operator: topic,
-		What:    fmt.Sprintf("topic %s already has records, which WithHistory could duplicate", topic),
-		Choices: []Choice{Manual("write to a new topic").To("avoid duplicates", KeepsData)},
-	}})
+	what := fmt.Sprintf("topic %s already has records, which WithHistory could duplicate", topic)
+	c.Amend([]Difference{Refusal(topic, what, Manual("write to a new topic").To("avoid duplicates", KeepsData))})
 }
 
 // Refuse marks the deploy as incompatible for a reason that doesn't depend on the program.

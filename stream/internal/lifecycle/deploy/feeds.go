@@ -75,11 +75,9 @@ func (d *Description) UnreadableFeeds() (found []Difference) {
 			changes = append(changes, format.changesTo(input.Types)...)
 		}
 		if i := slices.IndexFunc(changes, func(change shape.Change) bool { return change.Check == shape.Never }); i >= 0 {
-			found = append(found, Difference{
-				Class: Incompatible, Operator: input.Operator,
-				What:    fmt.Sprintf("the program can't read the records that source %q has stored in topic %s: %s", input.Feed, input.Topic, changes[i].Text),
-				Choices: []Choice{Manual("keep their types and convert them in a later operator").To("keep these records", KeepsData), Reread(input.Feed)},
-			})
+			what := fmt.Sprintf("the program can't read the records that source %q has stored in topic %s: %s", input.Feed, input.Topic, changes[i].Text)
+			convert := Manual("keep their types and convert them in a later operator").To("keep these records", KeepsData)
+			found = append(found, Refusal(input.Operator, what, convert, Reread(input.Feed)))
 		}
 	}
 	return found

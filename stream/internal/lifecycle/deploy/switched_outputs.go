@@ -70,8 +70,7 @@ func (c *comparison) switchedTasks() {
 
 // NeedsKafkaHash returns an input whose keys must be partitioned by Kafka's hash, or nil. refusal applies if they aren't.
 func (d Difference) NeedsKafkaHash() (input *ManifestTopic, refusal Difference) {
-	return d.hashedInput, Difference{Class: Incompatible, Operator: d.Operator, What: d.What + ", but some keys are in other partitions",
-		Choices: []Choice{newOutput(d.Operator, "")}}
+	return d.hashedInput, Refusal(d.Operator, d.What+", but some keys are in other partitions", newOutput(d.Operator, ""))
 }
 
 // writesPlainTables reports whether a sink receives only key-value tables, whose rows wait nowhere on their way.

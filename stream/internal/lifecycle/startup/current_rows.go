@@ -29,14 +29,11 @@ func (c *Checker) unreadUpdates(ctx context.Context, pending *deploy.Rebuild) (r
 			return nil, fmt.Errorf("look for unread updates in topic %s: %w", topic, err)
 		}
 		if !isRead {
-			refusals = append(refusals, deploy.Difference{
-				Class: deploy.Incompatible, Operator: c.topics.Plan().Input(topic).Operator,
-				What: fmt.Sprintf("the app has unread updates in topic %s, and compaction may have removed the rows that they replace", topic),
-				Choices: []deploy.Choice{
-					deploy.Manual("let the previous version catch up, and keep it running if updates keep arriving").To("deploy at once", deploy.KeepsData),
-					deploy.Manual("change the table in one deploy, and add FromRetained in the next").To("do without that version", deploy.KeepsData),
-				},
-			})
+			refusals = append(refusals, deploy.Refusal(c.topics.Plan().Input(topic).Operator,
+				fmt.Sprintf("the app has unread updates in topic %s, and compaction may have removed the rows that they replace", topic),
+				deploy.Manual("let the previous version catch up, and keep it running if updates keep arriving").To("deploy at once", deploy.KeepsData),
+				deploy.Manual("change the table in one deploy, and add FromRetained in the next").To("do without that version", deploy.KeepsData),
+			))
 		}
 	}
 	return refusals, ctx.Err()

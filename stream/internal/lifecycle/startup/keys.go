@@ -140,13 +140,9 @@ func (e *env) nextKeys(ctx context.Context, s plan.Source, partitions int32, com
 const keysMeet = "send each key to one task"
 
 func resizedInput(s plan.Source) deploy.Difference {
-	return deploy.Difference{
-		Class: deploy.Incompatible, Operator: s.Operator,
-		What: fmt.Sprintf("topic %s has records from before it got more partitions, so a key's state would be split between two tasks", s.Name),
-		Choices: []deploy.Choice{
-			deploy.Manual("put a Repartition after this source, or add topology.PartitionedBy(topology.OtherHash) to its From").To(keysMeet, deploy.KeepsData),
-		},
-	}
+	what := fmt.Sprintf("topic %s has records from before it got more partitions, so a key's state would be split between two tasks", s.Name)
+	edit := deploy.Manual("put a Repartition after this source, or add topology.PartitionedBy(topology.OtherHash) to its From")
+	return deploy.Refusal(s.Operator, what, edit.To(keysMeet, deploy.KeepsData))
 }
 
 // partitionerNames maps each partitioner to its constant's name in package topology, for error messages.
@@ -166,12 +162,10 @@ func (e *env) otherPartitioners(group []plan.Source, partitioners map[string]rec
 		if s.Internal || !known || by == record.KafkaHash || at < 0 {
 			continue
 		}
-		found = append(found, deploy.Difference{
-			Class: deploy.Incompatible, Operator: s.Operator,
-			What: fmt.Sprintf("the producers of topic %s use another partitioner than those of topic %s, so most records with the same key would not meet",
-				s.Name, group[at].FullName(e.app)),
-			Choices: []deploy.Choice{deploy.Manual("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by]).To(keysMeet, deploy.KeepsData)},
-		})
+		what := fmt.Sprintf("the producers of topic %s use another partitioner than those of topic %s, so most records with the same key would not meet",
+			s.Name, group[at].FullName(e.app))
+		edit := deploy.Manual("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by])
+		found = append(found, deploy.Refusal(s.Operator, what, edit.To(keysMeet, deploy.KeepsData)))
 	}
 	return found
 }
