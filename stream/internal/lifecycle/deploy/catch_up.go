@@ -102,10 +102,8 @@ func (c *comparison) derivedFromCatchUps() (derived []*ManifestOperator) {
 
 // derivedTablesAgree reports whether each table that derives from a store that catches up will match that store's rows.
 func (c *comparison) derivedTablesAgree() bool {
-	for _, o := range c.derivedFromCatchUps() {
-		if !slices.Contains(c.storesWith(CatchUp, Refill), o) {
-			return false
-		}
+	if lacks(c.storesWith(CatchUp, Refill), c.derivedFromCatchUps()) {
+		return false
 	}
 	return !slices.ContainsFunc(c.fillsFromCopies(), func(b plan.Backfill) bool {
 		return b.Unreached != nil || find(c.new.Stores, b.Store).isVersioned()
@@ -209,11 +207,10 @@ func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*Manife
 // checkUpstreamStore checks another store that a candidate depends on. If the candidate receives its results, isFeeder is set,
 // and the store must have a snapshot. A store that is only needed for lookups is computed from the retained input.
 func (c *comparison) checkUpstreamStore(o *ManifestOperator, isFeeder bool, candidates []*ManifestOperator) obstacle {
-	isCandidate := func(from *ManifestOperator) bool { return slices.Contains(candidates, from) }
 	hasSnapshot := func(from *ManifestOperator) bool { return c.hasSnapshot(from.Store) }
 	upstream := c.new.upstream(o)
 	switch {
-	case slices.ContainsFunc(upstream, isCandidate):
+	case overlaps(upstream, candidates):
 	case isFeeder && c.hasOtherUnmatched(o):
 		return because("the deploy has also changed which records join %q emits as unmatched", o.Name)
 	case isFeeder && hasSnapshot(o) && c.whyOutdated(o) == "":

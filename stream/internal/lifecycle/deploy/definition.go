@@ -113,7 +113,7 @@ func (c *comparison) inputs(was, now *ManifestStore) {
 		}
 		// A topic that is new to the app will be read from its start, so the store misses nothing.
 		gainsReadTopic := slices.ContainsFunc(b.topics, func(topic string) bool { return !slices.Contains(a.topics, topic) && c.hasRead(topic) })
-		keepsTopic := slices.ContainsFunc(a.topics, func(topic string) bool { return slices.Contains(b.topics, topic) })
+		keepsTopic := overlaps(a.topics, b.topics)
 		missesRecords := gainsReadTopic && !o.onlyHolds() && now.IsReplaceable()
 		switchesTopics := !keepsTopic && a.topics != nil && b.topics != nil
 		topicsDiffer := missesRecords || switchesTopics

@@ -109,10 +109,9 @@ func (c *comparison) formerFeed(now *ManifestTopic) string {
 		return ""
 	}
 	places := c.new.placesBehind(now.Operator)
-	isShared := func(place string) bool { return slices.Contains(places, place) }
 	for _, was := range c.old.Topics {
 		isRemoved := was.Feed != "" && c.new.topic(was) == nil
-		if isRemoved && !slices.Contains(c.new.Dropped, was.Feed) && slices.ContainsFunc(c.old.placesBehind(was.Operator), isShared) {
+		if isRemoved && !slices.Contains(c.new.Dropped, was.Feed) && overlaps(c.old.placesBehind(was.Operator), places) {
 			return was.Feed
 		}
 	}

@@ -94,7 +94,7 @@ func inputsMissingFrom(now, was Entry, o *ManifestOperator) (topics []string) {
 // GetsRecordsOf reports whether the records of one of the topics reach an operator. Looking up a table doesn't count.
 func (d *Description) GetsRecordsOf(operator string, topics []string) bool {
 	o := find(d.Operators, operator)
-	return o != nil && slices.ContainsFunc(d.topicsBefore(o), func(topic string) bool { return slices.Contains(topics, topic) })
+	return o != nil && overlaps(d.topicsBefore(o), topics)
 }
 
 // defect says how an operator's recomputed results differ from those over the complete input.

@@ -117,7 +117,7 @@ func (r route) requireEmpty(o obstacle) {
 }
 
 func (r route) sharesInputWithRebuild() bool {
-	return r.rebuild != nil && slices.ContainsFunc(r.was.inputs(), func(topic string) bool { return slices.Contains(r.rebuild.Inputs, topic) })
+	return r.rebuild != nil && overlaps(r.was.inputs(), r.rebuild.Inputs)
 }
 
 // supersede lets the deploy give up the waiting records, whatever has happened to their topic or their format.
@@ -373,9 +373,8 @@ func (r route) functionsOnTheWay(p passage) (_ sides, lookups []string) {
 
 // checkSkippable checks that everything that the rebuild has written can skip the waiting records.
 func (r route) checkSkippable() obstacle {
-	isRepublished := func(o *ManifestOperator) bool { return slices.Contains(r.republished, o) }
 	for _, o := range r.recipients(r.now) {
-		if isRepublished(o) {
+		if slices.Contains(r.republished, o) {
 			return because("topic %s would receive its records twice", o.Topic).unless("add the output with WithHistory in a later deploy")
 		}
 	}

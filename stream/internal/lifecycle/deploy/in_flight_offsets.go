@@ -74,12 +74,7 @@ func (t *ManifestTopic) stillInFlight(commits Commits) []plan.InFlight {
 
 // isBehind reports whether the app has yet to reach some offsets in a topic.
 func (c Commits) isBehind(topic string, offsets []int64) bool {
-	for partition, offset := range offsets {
-		if c.At(topic, int32(partition)).Offset < offset {
-			return true
-		}
-	}
-	return false
+	return plan.Offsets{topic: offsets}.Exceeds(plan.Offsets(c.cut(topic)))
 }
 
 // anyRepartition returns the named internal topic, whether active or retired, or nil.

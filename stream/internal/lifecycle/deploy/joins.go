@@ -150,7 +150,6 @@ func (c *comparison) checkJoinResults(was *ManifestStore, o *ManifestOperator, r
 func (c *comparison) isRestartedJoin(was *ManifestStore) bool {
 	places := c.old.placesBehind(was.Operator)
 	return slices.ContainsFunc(c.storesWith(StartEmpty), func(o *ManifestOperator) bool {
-		isShared := func(place string) bool { return slices.Contains(places, place) }
-		return areOfJoin(was.Windows) && areOfJoin(o.Windows) && c.hasMissedInput(o) && slices.ContainsFunc(c.new.placesBehind(o.Name), isShared)
+		return areOfJoin(was.Windows) && areOfJoin(o.Windows) && c.hasMissedInput(o) && overlaps(c.new.placesBehind(o.Name), places)
 	})
 }

@@ -119,8 +119,13 @@ func (d *Description) tablesBefore(place string) (tables []string) {
 }
 
 // lacks reports whether other contains an item that list doesn't.
-func lacks(list, other []string) bool {
-	return slices.ContainsFunc(other, func(item string) bool { return !slices.Contains(list, item) })
+func lacks[T comparable](list, other []T) bool {
+	return slices.ContainsFunc(other, func(item T) bool { return !slices.Contains(list, item) })
+}
+
+// overlaps reports whether two lists have an item in common.
+func overlaps[T comparable](list, other []T) bool {
+	return slices.ContainsFunc(list, func(item T) bool { return slices.Contains(other, item) })
 }
 
 // writersOf returns the operators whose records change o's store, grouped by input. For a store that processors

@@ -174,11 +174,10 @@ func (c *comparison) whyMixed(o *ManifestOperator) string {
 // checkMigratedCopy checks that the rebuild can recompute a scratch copy of a store while it migrates the real one. A derived
 // table must agree with the converted rows instead. And the copy has another name, so its windows couldn't follow the app's.
 func (c *comparison) checkMigratedCopy(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
-	isRebuilt := func(other *ManifestOperator) bool { return slices.Contains(rebuilt, other) }
-	if isRebuilt(o) || !c.rewrites(c.definitions(o)) || c.isRecomputed(o) {
+	if slices.Contains(rebuilt, o) || !c.rewrites(c.definitions(o)) || c.isRecomputed(o) {
 		return obstacle{}
 	}
-	if o.Windows == nil && !slices.ContainsFunc(c.new.beginTogether(o), isRebuilt) {
+	if o.Windows == nil && !overlaps(c.new.beginTogether(o), rebuilt) {
 		return obstacle{}
 	}
 	return because("store %q is migrated in the same deploy", o.Store).

@@ -308,7 +308,7 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 // widened, its results come later, and can belong to a window that has been emitted. The window's output is unaffected, but a
 // store downstream would be rebuilt from an incomplete window.
 func (c *Change) checkWindowsUpstream(was *ManifestStore, o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
-	feedsRebuilt := slices.ContainsFunc(c.new.behind(o.Name)[1:], func(later *ManifestOperator) bool { return slices.Contains(rebuilt, later) })
+	feedsRebuilt := overlaps(c.new.behind(o.Name)[1:], rebuilt)
 	for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
 		before := find(c.old.Stores, from.Store)
 		hasNewWindows := before == nil || before.Windows.String() != from.Windows.String()

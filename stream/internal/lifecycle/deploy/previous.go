@@ -114,7 +114,6 @@ func (s *Succession) previousProgram() *PreviousProgram {
 		p.Changelogs[store.Name] = store.Changelog
 	}
 	wasBackfilling := s.backfilled < old.Deployment().Blocking
-	hasRecords := func(topic string) bool { return slices.Contains(s.LeftInFlight, topic) }
 	for _, o := range s.retires() {
 		failed := Failures{}
 		failed.add(old.knownFailures(o, old.entry(storePlace(o.Store)), s.commits))
@@ -128,7 +127,7 @@ func (s *Succession) previousProgram() *PreviousProgram {
 		if s.leavesSnapshot(o.Store) {
 			p.Snapshots = append(p.Snapshots, o.Store)
 		}
-		if wasBackfilling || slices.ContainsFunc(old.topicsBefore(o), hasRecords) {
+		if wasBackfilling || overlaps(old.topicsBefore(o), s.LeftInFlight) {
 			p.Unfinished = append(p.Unfinished, o.Store)
 		}
 		for _, topic := range old.inputsFeeding(o) {

@@ -80,7 +80,7 @@ func (c *comparison) canRefill() bool {
 // needsPastOfRefillTable reports whether replaying an operator needs a table that the rebuild only reads from its changelog.
 func (c *comparison) needsPastOfRefillTable(o *ManifestOperator) bool {
 	tables, _ := c.refillPaths(c.storesWith(Refill)...)
-	return slices.ContainsFunc(c.new.upstream(o), func(from *ManifestOperator) bool { return slices.Contains(tables, from) })
+	return overlaps(c.new.upstream(o), tables)
 }
 
 // hasUsableChangelog reports whether a table's present changelog holds the rows that the table will have after the deploy.

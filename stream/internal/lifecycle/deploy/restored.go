@@ -84,12 +84,9 @@ func (d *Description) holdsOnlyRowsOf(sink *ManifestOperator, tables []*Manifest
 		}
 	}
 	path := d.pathTo(sink)
-	isCovered := func(name string) bool {
-		sender := find(d.Operators, name)
-		return slices.Contains(tables, sender) || slices.Contains(path, sender)
-	}
+	covered := slices.Concat(tables, path)
 	for _, o := range path {
-		hasOtherRecords := o.Role == prop.Source || slices.ContainsFunc(o.senders(), func(name string) bool { return !isCovered(name) })
+		hasOtherRecords := o.Role == prop.Source || lacks(covered, d.named(o.senders()))
 		if hasOtherRecords || o.onlyHolds() { // a row that is being held wouldn't reach the sink before the sweep
 			return false
 		}

@@ -32,8 +32,8 @@ func (c *Change) canSwitch(sink *ManifestOperator) bool {
 		}
 	}
 	isWindowed := func(o *ManifestOperator) bool { return o.Past == prop.InWindows } // such keys are partitioned without their window
-	isFormerInput := func(topic string) bool { return slices.Contains(c.old.inputsFeeding(earlier), topic) }
-	mayMove := slices.ContainsFunc(c.new.inputsFeeding(sink), isFormerInput) && !slices.ContainsFunc(slices.Concat(c.old.feedersOf(place), c.new.feedersOf(place)), isWindowed)
+	keepsInput := overlaps(c.new.inputsFeeding(sink), c.old.inputsFeeding(earlier))
+	mayMove := keepsInput && !slices.ContainsFunc(slices.Concat(c.old.feedersOf(place), c.new.feedersOf(place)), isWindowed)
 	return mayMove || c.staysInTasks(sink)
 }
 

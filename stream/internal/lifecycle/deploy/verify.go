@@ -221,8 +221,7 @@ func (c *comparison) changesOnlyTypes(o *ManifestOperator) bool {
 		return lines
 	}
 	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
-	isMigrated := func(from *ManifestOperator) bool { return slices.Contains(c.storesWith(Migrate), from) }
-	return slices.ContainsFunc(feeders, c.hasOtherType) && !slices.ContainsFunc(feeders, isMigrated) &&
+	return slices.ContainsFunc(feeders, c.hasOtherType) && !overlaps(feeders, c.storesWith(Migrate)) &&
 		slices.Equal(describe(c.old, find(c.old.Stores, o.Store).Operator), describe(c.new, o.Name))
 }
 
