@@ -49,7 +49,7 @@ func (c *Chooser) openCursor(in Input, topic string, partition int32) (*cursor, 
 		at.clock = clock.Time
 		at.loadedUntil = clock.LoadedUntil
 		from = max(from, rebuilt.Offset)
-	} else if slices.Contains(c.loadFirst, topic) {
+	} else if slices.Contains(c.pending.LoadFirst, topic) {
 		at.loadedUntil = max(at.loadedUntil, served.Offset)
 	}
 	return at, at.scan(max(from, at.loadedUntil), at.approach)

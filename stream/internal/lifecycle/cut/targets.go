@@ -15,10 +15,10 @@ import (
 // It is immutable.
 type Chooser struct {
 	serving *deploy.Manifest
+	pending *deploy.Rebuild
 	plan    *plan.Physical
 	// groups lists the serving program's inputs that the rebuild merges by event time.
-	groups              []plan.MergedInputs
-	loadFirst, lookedUp []string
+	groups []plan.MergedInputs
 }
 
 // NewChooser returns the Chooser for a deploy of program. It returns nil if any cut will do, as it does without a rebuild.
@@ -26,9 +26,7 @@ func NewChooser(serving *deploy.Manifest, pending *deploy.Rebuild, program *plan
 	if pending == nil {
 		return nil
 	}
-	c := &Chooser{serving: serving, plan: program.ForRebuild(pending.Scope()).Using(program.Registry)}
-	c.loadFirst = pending.LoadFirst
-	c.lookedUp = pending.LookedUp
+	c := &Chooser{serving: serving, pending: pending, plan: program.ForRebuild(pending.Scope()).Using(program.Registry)}
 	isAdded := func(topic string) bool {
 		return slices.Contains(pending.NewInputs, topic) || (serving.IsRecorded() && serving.Input(topic) == nil)
 	}
@@ -52,7 +50,7 @@ func (c *Chooser) Topics() (topics []string) {
 }
 
 // HasLookups reports whether the rebuild could read up to some of the targets by itself.
-func (c *Chooser) HasLookups() bool { return len(c.lookedUp) > 0 }
+func (c *Chooser) HasLookups() bool { return len(c.pending.LookedUp) > 0 }
 
 // AddsOrder reports whether the rebuild merges some inputs that the serving program doesn't.
 func (c *Chooser) AddsOrder() bool { return !c.serving.Merges(c.groups...) }
@@ -193,7 +191,7 @@ func (c *Chooser) FindBacklog(in Input, usualLag time.Duration) (found *Backlog,
 	}
 	overdue := time.Unix(lastCommit, 0).Add(-usualLag).UnixMilli()
 	for _, at := range cursors {
-		rebuildReadsOn := slices.Contains(c.lookedUp, at.source.Name) && isPlainOffset(at.served)
+		rebuildReadsOn := slices.Contains(c.pending.LookedUp, at.source.Name) && isPlainOffset(at.served)
 		if rebuildReadsOn || !at.hasUnread() || at.first == nil || at.first.written >= overdue {
 			continue
 		}

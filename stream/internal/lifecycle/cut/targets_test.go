@@ -36,7 +36,7 @@ func choose(topics map[string][]times, groups []plan.MergedInputs) (plan.Offsets
 		}
 		return err
 	}
-	c := &Chooser{plan: &plan.Physical{SubTopologies: []plan.SubTopology{sub}}, groups: groups}
+	c := &Chooser{pending: &deploy.Rebuild{}, plan: &plan.Physical{SubTopologies: []plan.SubTopology{sub}}, groups: groups}
 	return c.Choose(in)
 }
 

@@ -430,7 +430,7 @@ func (c *comparison) caughtUp(d *Decision, o *ManifestOperator) {
 	var caveats []string
 	for _, topic := range c.new.inputsOf(o) {
 		records += c.recordsToRead(topic)
-		if slices.Contains(c.loadFirst, topic) && !slices.Contains(c.new.inputsFeeding(o), topic) {
+		if slices.Contains(c.rebuild.LoadFirst, topic) && !slices.Contains(c.new.inputsFeeding(o), topic) {
 			caveats = append(caveats, "the records since then join the current rows of topic "+topic+", and so miss any row that has been deleted")
 		}
 	}

@@ -294,7 +294,7 @@ func (c *comparison) effectOfCollection(one collection, action Action) (Action, 
 	}
 	text := "receives the results of the retained input"
 	for _, topic := range c.new.inputsOf(one.sink) {
-		if slices.Contains(c.loadFirst, topic) {
+		if slices.Contains(c.rebuild.LoadFirst, topic) {
 			text += ", joined with the current rows of topic " + topic
 		}
 	}

@@ -139,8 +139,6 @@ type comparison struct {
 	outputs     []Decision
 	// collections has the outdated outputs whose results no store has.
 	collections []collection
-	// loadFirst lists the inputs that the rebuild loads before all others.
-	loadFirst []string
 	// rebuild is nil unless the deploy recomputes stores.
 	rebuild *Rebuild
 	// inFlight says, by topic, how tasks must treat the records that the previous program leaves there.

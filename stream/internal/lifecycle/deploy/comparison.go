@@ -27,8 +27,9 @@ type Comparison struct {
 	Refusal string `json:"refusal,omitempty"`
 	// Rollback is "" unless the deploy is accepted, and replaces a program that could return.
 	Rollback Rollback `json:"rollback,omitempty"`
-	// RewrittenByRollback has the [Comparison.RewrittenTopics] of that rollback.
-	RewrittenByRollback []string `json:"-"`
+	// Rewritten lists the output topics to which the deploy sends results that the app may have written before.
+	// RewrittenByRollback lists those of the rollback.
+	Rewritten, RewrittenByRollback []string `json:"-"`
 	// Rebuild is nil unless the deploy recomputes stores.
 	Rebuild *Rebuild `json:"rebuild,omitempty"`
 	// Missing lists the commands that create the missing topics for the program's outputs and global tables.
@@ -43,8 +44,6 @@ type Comparison struct {
 
 	// inFlight holds the entries for [Comparison.NoteInFlight], by topic.
 	inFlight map[string]plan.InFlight
-	// rewritten is the result of [Comparison.RewrittenTopics].
-	rewritten []string
 }
 
 // NewComparison compares a program's manifest with the deployed one, which may be nil. If history is nil, a deploy
@@ -67,7 +66,7 @@ func NewComparison(running, program *Manifest, history *History) *Comparison {
 	for _, store := range slices.Sorted(maps.Keys(c.decisions)) {
 		result.Decisions = append(result.Decisions, *c.decisions[store])
 	}
-	result.rewritten = c.rewrittenTopics()
+	result.Rewritten = c.rewrittenTopics()
 	result.Class = ClassOf(result.Differences)
 	return result
 }

@@ -73,7 +73,7 @@ func (c *comparison) compactionCaveat(o *ManifestOperator, topic string) string 
 	switch {
 	case c.new.checkNoGap(o, map[string]Loss{topic: {Compacted: true}}).why == "":
 		return "if the app lags on the compacted topic " + topic + ", rows with an unread update can be missing until it catches up"
-	case slices.Contains(c.loadFirst, topic):
+	case slices.Contains(c.rebuild.LoadFirst, topic):
 		return "past records join the current rows of topic " + topic
 	}
 	return "topic " + topic + " is compacted, so each key counts as absent until its oldest retained record"

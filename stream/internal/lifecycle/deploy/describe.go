@@ -118,7 +118,7 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 		} else {
 			records += c.history.Records[topic]
 		}
-		compactionMatters := !c.isNewInput(topic) || slices.Contains(c.loadFirst, topic)
+		compactionMatters := !c.isNewInput(topic) || slices.Contains(c.rebuild.LoadFirst, topic)
 		if c.history.Losses[topic].Compacted && compactionMatters {
 			compacted = append(compacted, topic)
 		}

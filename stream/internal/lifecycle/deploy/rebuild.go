@@ -177,21 +177,20 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 			r.LookedUp = append(r.LookedUp, o.Topic)
 		}
 		if c.needsCurrentRows(o, replayed) {
-			c.loadFirst = append(c.loadFirst, o.Topic)
+			r.LoadFirst = append(r.LoadFirst, o.Topic)
 			if !slices.ContainsFunc(c.new.behind(o.Name), isAdopted) {
 				r.LoadToEnd = append(r.LoadToEnd, o.Topic)
 			}
 		}
 	}
 	for _, table := range c.loadedTables() {
-		c.loadFirst = append(c.loadFirst, find(c.old.Stores, table.Store).Changelog)
+		r.LoadFirst = append(r.LoadFirst, find(c.old.Stores, table.Store).Changelog)
 		r.LacksInput = true
 	}
 	slices.Sort(r.Inputs)
 	r.Retraced = c.retracedAmong(r.Inputs)
 	r.Expiring = c.expiryPins(last)
 	r.Closing = c.windowPins(last)
-	r.LoadFirst = c.loadFirst
 	r.Seeds = c.seeds(replayed)
 	return r
 }

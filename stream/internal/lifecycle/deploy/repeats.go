@@ -13,9 +13,7 @@ import (
 // copies. This file decides which topics a deploy rewrites, and what the copies would do to a reader. Package downstream
 // finds the readers.
 
-// RewrittenTopics returns the output topics to which the deploy sends results that the app may have written before.
-func (c *Comparison) RewrittenTopics() []string { return c.rewritten }
-
+// rewrittenTopics returns [Comparison.Rewritten].
 func (c *comparison) rewrittenTopics() (topics []string) {
 	corrections := c.corrections()
 	for _, sink := range c.new.where((*ManifestOperator).writesTopic) {

@@ -43,7 +43,7 @@ func (c *Comparison) JudgeRollback(history *History) {
 	}
 	reverse := c.reversed(history, c.Change.LeftInFlight)
 	deployed, previous := reverse.Running, reverse.Program
-	c.RewrittenByRollback = reverse.RewrittenTopics()
+	c.RewrittenByRollback = reverse.Rewritten
 	drainer, whyDrain := reverse.whyNeedsDrain()
 	reverse.JudgeLosses(FormerRunning(deployed.Structure() != previous.Structure()), nil)
 

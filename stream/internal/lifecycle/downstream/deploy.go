@@ -35,11 +35,10 @@ func warnOfRollback(ctx context.Context, c *client.Client, compared *deploy.Comp
 }
 
 func checkCorrections(ctx context.Context, c *client.Client, compared *deploy.Comparison, accepted []string) error {
-	topics := compared.RewrittenTopics()
-	if len(topics) == 0 {
+	if len(compared.Rewritten) == 0 {
 		return nil
 	}
-	rewrite := Rewrite{App: compared.App, Topics: topics, Accepted: slices.Concat(accepted, compared.AcceptedForRollback())}
+	rewrite := Rewrite{App: compared.App, Topics: compared.Rewritten, Accepted: slices.Concat(accepted, compared.AcceptedForRollback())}
 	found, err := rewrite.Find(ctx, c)
 	for _, f := range found {
 		d := deploy.Difference{Class: deploy.Safe, Operator: compared.Program.Output(f.Topic).Operator, What: f.What}

@@ -9,7 +9,6 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
@@ -23,8 +22,8 @@ type Result struct {
 	topics *topics.Set
 	ids    *topics.IDs
 
-	// ready is closed once settled is set. settled holds a *settled, and deployment holds a *plan.Deployment. They don't
-	// use atomic.Pointer, because every user's program would have to recompile its generic methods.
+	// ready is closed once settled is set. settled holds a *deploy.Ledger, and deployment holds a *plan.Deployment.
+	// They don't use atomic.Pointer, because every user's program would have to recompile its generic methods.
 	ready               chan struct{}
 	settled, deployment atomic.Value
 	// inputStarts holds a map[string]int64 with the answers for [plan.Deployment.InputStart].
@@ -34,12 +33,6 @@ type Result struct {
 	origin     [16]byte
 	beginnings plantopic.Beginnings
 	isReset    bool // the result of [Deployer.findReset]
-}
-
-// settled is what each call of [Deployer.Settle] finds anew. It is immutable.
-type settled struct {
-	renewed checkpoint.NameSet // sink topics that were deliberately replaced
-	restore deploy.Restore
 }
 
 // AwaitSettled waits until the topics of the app exist, and reports whether that happened before ctx ended.
@@ -57,10 +50,10 @@ func (r *Result) Deployment() *plan.Deployment {
 	return d
 }
 
-// lastSettled returns the result of the last Settle, or nil before the first one.
-func (r *Result) lastSettled() *settled {
-	s, _ := r.settled.Load().(*settled)
-	return s
+// lastSettled returns the ledger that the last Settle has found, or nil before the first one.
+func (r *Result) lastSettled() *deploy.Ledger {
+	ledger, _ := r.settled.Load().(*deploy.Ledger)
+	return ledger
 }
 
 // FromReset reports whether a reset or a rebuild explains why a local store doesn't match a changelog. Before Settle, it knows only
@@ -76,11 +69,11 @@ func (r *Result) FromReset(changelog state.LogID) bool {
 
 // IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see deploy.Ledger.Renewed.
 func (r *Result) IsRenewed(topic string) bool {
-	return r.lastSettled().renewed.Contains(topic)
+	return r.lastSettled().Renewed.Contains(topic)
 }
 
 // Restore describes the restored cluster on which the app has continued, if any.
-func (r *Result) Restore() deploy.Restore { return r.lastSettled().restore }
+func (r *Result) Restore() deploy.Restore { return r.lastSettled().Restore }
 
 // predates reports whether the process has settled before a reset or a restore, so that what it has found is obsolete.
 func (r *Result) predates(o transition.Origin) bool {

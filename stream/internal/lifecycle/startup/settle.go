@@ -200,7 +200,7 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 		}
 	}
 	d.hasRun = d.hasRun || hasTasks
-	d.result.settled.Store(&settled{renewed: v.manifest.Renewed, restore: v.manifest.Restore})
+	d.result.settled.Store(&v.manifest.Ledger)
 	if isFirst {
 		d.client.Outlast() // the addresses have proved valid, so wait out any later outage
 		close(d.result.ready)
