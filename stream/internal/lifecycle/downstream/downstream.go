@@ -248,10 +248,7 @@ func rereadTopics(ctx context.Context, c *client.Client, id string) (topics []st
 	if err != nil {
 		return nil, err
 	}
-	for topic, commits := range plantopic.SalvageOffsets(fetched).ByTopic() {
-		if !commits[0].Checkpoint.Reset.FedState {
-			continue
-		}
+	for _, topic := range plantopic.SalvageOffsets(fetched).ByTopic().RewoundInputs() {
 		written, err := plantopic.FirstWritten(ctx, c, id, []string{topic})
 		if err != nil {
 			return nil, err

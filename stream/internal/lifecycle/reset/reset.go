@@ -264,10 +264,8 @@ func rewoundCommit(previous checkpoint.Commit, topic *client.Topic, offset, reac
 func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map[string][]string, error) {
 	if !r.hasPlan() {
 		state := map[string][]string{}
-		for p, o := range committed {
-			if o.Checkpoint.Reset.FedState {
-				state[p.Topic] = []string{"the operators that the last reset has emptied"}
-			}
+		for _, topic := range committed.ByTopic().RewoundInputs() {
+			state[topic] = []string{"the operators that the last reset has emptied"}
 		}
 		return state, nil
 	}

@@ -76,7 +76,7 @@ func (e *env) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits dep
 					partitioners[s.FullName(e.app)] = record.KafkaHash
 					continue
 				}
-				next := e.nextKeys(ctx, s, cmp.Or(retraced[s.Name], e.topics.Layout().Partitions[s.Name]), commits[s.Name])
+				next := e.nextKeys(ctx, s, cmp.Or(retraced[s.Name], e.topics.Layout().Partitions[s.Name]), commits)
 				if e.topics.Plan().FeedOf(s.Name) != nil { // only Leat writes this topic, so one misplaced key proves that partitions were added
 					isRescaled = next.MayBeResized()
 				}
@@ -115,8 +115,8 @@ func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
 }
 
 // nextKeys returns a sample of the keys that a source would read next.
-func (e *env) nextKeys(ctx context.Context, s plan.Source, partitions int32, commits []checkpoint.Commit) *keys.Oldest {
-	if partitions < 2 || (s.Start == plan.Latest && commits == nil) {
+func (e *env) nextKeys(ctx context.Context, s plan.Source, partitions int32, commits deploy.Commits) *keys.Oldest {
+	if partitions < 2 || (s.Start == plan.Latest && commits[s.Name] == nil) {
 		return keys.NewOldest(partitions)
 	}
 	if e.topics.Plan().IsOwnEvents(s.Name) || e.topics.Plan().FeedOf(s.Name) != nil { // reading a missing topic would wait for it to appear
@@ -124,12 +124,8 @@ func (e *env) nextKeys(ctx context.Context, s plan.Source, partitions int32, com
 			return keys.NewOldest(partitions)
 		}
 	}
-	next, err := topics.OldestKeys(ctx, e.client, s.Name, partitions, func(p client.Partition) int64 {
-		if int(p.Partition) < len(commits) {
-			return commits[p.Partition].Offset
-		}
-		return 0
-	})
+	committed := func(p client.Partition) int64 { return commits.At(p.Topic, p.Partition).Offset }
+	next, err := topics.OldestKeys(ctx, e.client, s.Name, partitions, committed)
 	if err != nil {
 		e.log.Info().Err(err).Str("topic", s.Name).Msg("cannot check whether the keys of the topic are in the right partitions")
 	}
