@@ -49,6 +49,28 @@ func (t *IDs) LookUp(ctx context.Context, names ...string) (map[string]state.Log
 	return found, nil
 }
 
+// ChangelogEnds returns where some partitions of an app's changelogs end. If stable is set, it leaves out open transactions.
+//
+// A broker can report too early an end: a transaction's offsets can be visible a moment before its records are, and a replaced
+// leader's log is stale. So ChangelogEnds also consults the tasks' commits.
+func (t *IDs) ChangelogEnds(ctx context.Context, partitions []client.Partition, commits deploy.Commits, stable bool) (map[client.Partition]int64, error) {
+	ends, err := t.client.ListOffsets(ctx, partitions, client.LatestOffset, stable)
+	if err != nil {
+		return nil, err
+	}
+	var changelogs []string
+	for _, p := range partitions {
+		changelogs = append(changelogs, p.Topic)
+	}
+	ids, err := t.LookUp(ctx, changelogs...)
+	for _, p := range partitions {
+		for source := range commits {
+			ends[p] = max(ends[p], commits.At(source, p.Partition).Checkpoint.Changelogs.Of(p.Topic, p.Partition, ids[p.Topic]))
+		}
+	}
+	return ends, err
+}
+
 // Note records the ids of topics.
 func (t *IDs) Note(topics map[string]*client.Topic) {
 	t.mu.Lock()

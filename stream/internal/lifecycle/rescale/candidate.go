@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -117,11 +118,11 @@ func (r *rescale) hasRecordedStructure() bool {
 }
 
 // changelogs returns the changelogs that are split.
-func (r *rescale) changelogs() (topics []string) {
+func (r *rescale) changelogs() (names []string) {
 	for _, s := range r.work.Stores {
-		topics = append(topics, s.Topic)
+		names = append(names, s.Topic)
 	}
-	return topics
+	return names
 }
 
 // copyID derives an ID from everything that determines the contents of the copies.
@@ -247,7 +248,11 @@ func (c *Candidate) Verify(ctx context.Context) (outcome transition.Outcome, err
 	if err != nil {
 		return outcome, fmt.Errorf("the rescale is refused, and nothing was changed: %w", err)
 	}
-	ends, err := c.finalEnds(ctx, committed)
+	ids := topics.NewIDs(r.Client)
+	if err := ids.LookUpCluster(ctx); err != nil {
+		return outcome, err
+	}
+	ends, err := ids.ChangelogEnds(ctx, c.parents(), committed.ByTopic(), false)
 	if err != nil {
 		return outcome, err
 	}
@@ -268,33 +273,6 @@ func (c *Candidate) parents() (partitions []client.Partition) {
 		partitions = append(partitions, client.PartitionRange(s.Topic, 0, s.From)...)
 	}
 	return partitions
-}
-
-// finalEnds returns where a held app's changelogs end. A broker that has been replaced as the leader can report a stale
-// end, so finalEnds also consults the tasks' last commits.
-func (c *Candidate) finalEnds(ctx context.Context, committed plantopic.Offsets) (map[client.Partition]int64, error) {
-	r := c.proposal
-	ends, err := r.Client.ListOffsets(ctx, c.parents(), client.LatestOffset, false)
-	if err != nil {
-		return nil, err
-	}
-	cluster, err := r.Client.ClusterID(ctx)
-	if err != nil {
-		return nil, err
-	}
-	topics, err := r.Client.Topics(ctx, r.changelogs()...)
-	if err != nil {
-		return nil, err
-	}
-	for source, commit := range committed {
-		for name, topic := range topics {
-			p := client.Partition{Topic: name, Partition: source.Partition}
-			if written := commit.Checkpoint.Changelogs.Of(name, p.Partition, state.LogID{Cluster: cluster, Topic: topic.ID}); written > ends[p] {
-				ends[p] = written
-			}
-		}
-	}
-	return ends, nil
 }
 
 // awaitCopy waits until the copies include all records before some offsets.

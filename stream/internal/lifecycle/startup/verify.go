@@ -82,7 +82,7 @@ func (v *verifier) readNewRows(ctx context.Context, t rowdiff.Table, side rowdif
 		return nil
 	}
 	sample := v.samples[t.Store]
-	ends, err := v.committedEnds(ctx, t.Changelogs[side], t.Partitions, commits)
+	ends, err := v.ids.ChangelogEnds(ctx, client.PartitionRange(t.Changelogs[side], 0, t.Partitions), commits, true)
 	if err != nil {
 		return err
 	}
@@ -113,26 +113,6 @@ func (v *verifier) readNewRows(ctx context.Context, t rowdiff.Table, side rowdif
 		})
 	}
 	return err
-}
-
-// committedEnds returns the offsets up to which a changelog is committed. A transaction's offsets can be visible a moment
-// before its records are, so the last stable offsets aren't enough.
-func (v *verifier) committedEnds(ctx context.Context, changelog string, partitions int32, commits deploy.Commits) (map[client.Partition]int64, error) {
-	all := client.PartitionRange(changelog, 0, partitions)
-	ends, err := v.client.ListOffsets(ctx, all, client.LatestOffset, true)
-	if err != nil {
-		return nil, err
-	}
-	ids, err := v.ids.LookUp(ctx, changelog)
-	if err != nil {
-		return nil, err
-	}
-	for _, ofTopic := range commits {
-		for _, p := range all[:min(len(all), len(ofTopic))] {
-			ends[p] = max(ends[p], ofTopic[p.Partition].Checkpoint.Changelogs.Of(changelog, p.Partition, ids[changelog]))
-		}
-	}
-	return ends, nil
 }
 
 // Preview is like [Checker.Recheck], but also verifies the rebuild while the previous version is still running. isInDoubt is set if
