@@ -12,32 +12,32 @@ import (
 // the app's first start, so they are recorded once and then reused.
 func (d *Deployer) settleBeginnings(ctx context.Context) (plantopic.Beginnings, error) {
 	ids := make(map[string]string)
-	for i := range d.topics.Plan().SubTopologies {
-		for _, s := range d.topics.Plan().SubTopologies[i].Sources {
+	for i := range d.Topics.Plan().SubTopologies {
+		for _, s := range d.Topics.Plan().SubTopologies[i].Sources {
 			if s.Start == plan.Latest && !s.Internal {
 				if err := d.creator.CreateIfOwnEvents(ctx, s.Name); err != nil {
 					return nil, err
 				}
-				ids[s.Name] = plantopic.TopicID(d.ids.LastID(s.Name).Topic)
+				ids[s.Name] = plantopic.TopicID(d.IDs.LastID(s.Name).Topic)
 			}
 		}
 	}
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	return plantopic.Settle(ctx, d.client, d.app, ids, func(topic string) ([]int64, error) { return d.firstBeginning(ctx, topic) }, d.cfg.Now)
+	return plantopic.Settle(ctx, d.Client, d.App, ids, func(topic string) ([]int64, error) { return d.firstBeginning(ctx, topic) }, d.Now)
 }
 
 // firstBeginning returns the end offsets at which a plan.Latest source should begin. It returns nil if the app has
 // already read the topic without plan.Latest. In that case, any partition without a committed offset is new and must
 // be read from its start.
 func (d *Deployer) firstBeginning(ctx context.Context, topic string) (offsets []int64, err error) {
-	partitions := d.topics.PartitionsOf(topic)
-	committed, err := d.client.CommittedOffsets(ctx, d.app, partitions)
+	partitions := d.Topics.PartitionsOf(topic)
+	committed, err := d.Client.CommittedOffsets(ctx, d.App, partitions)
 	if err != nil || len(committed) > 0 {
 		return nil, err
 	}
-	ends, err := d.client.ListOffsets(ctx, partitions, client.LatestOffset, false)
+	ends, err := d.Client.ListOffsets(ctx, partitions, client.LatestOffset, false)
 	for _, p := range partitions {
 		offsets = append(offsets, ends[p])
 	}

@@ -23,8 +23,10 @@ import (
 
 // Checker decides whether a program may take over an app. It changes nothing in the cluster.
 type Checker struct {
-	*env
-	verifier *verifier
+	*Config
+	// lifecycle holds the app's record.
+	lifecycle *plantopic.Log
+	verifier  *verifier
 
 	// atStart is what [Deployer.Prepare] has found. It doesn't change afterwards.
 	atStart verdict
@@ -32,8 +34,8 @@ type Checker struct {
 
 // NewChecker returns a Checker for a program that isn't going to start. A starting process uses [Deployer.Checker].
 func NewChecker(cfg Config) *Checker {
-	e := newEnv(cfg)
-	return &Checker{env: e, verifier: &verifier{env: e, reading: semaphore.NewWeighted(1)}, atStart: verdict{compared: &deploy.Comparison{}}}
+	v := &verifier{Config: &cfg, reading: semaphore.NewWeighted(1)}
+	return &Checker{Config: &cfg, lifecycle: plantopic.NewLog(cfg.Client, cfg.App), verifier: v, atStart: verdict{compared: &deploy.Comparison{}}}
 }
 
 // Compare compares the plan with the one that the app ran last, as Prepare would. It changes nothing.
@@ -54,9 +56,9 @@ func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	}
 	compared := v.compared
 	for _, t := range missing {
-		compared.Missing = append(compared.Missing, c.topics.Plan().SettingsOf(t, c.topics.Layout().Partitions).CreateCommand(t))
+		compared.Missing = append(compared.Missing, c.Topics.Plan().SettingsOf(t, c.Topics.Layout().Partitions).CreateCommand(t))
 	}
-	if err := catalog.Compare(ctx, c.client, compared); err != nil {
+	if err := catalog.Compare(ctx, c.Client, compared); err != nil {
 		return nil, err
 	}
 	return compared, c.compareHistory(ctx, compared, v.commits)
@@ -70,7 +72,7 @@ func (c *Checker) compareAtStart(ctx context.Context) (v verdict, err error) {
 	if err := c.checkHistory(ctx); err != nil {
 		return v, err
 	}
-	c.client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
+	c.Client.ExpectTopics() // from here on, the app asks only about topics that it has seen or created
 	v, err = c.readApp(ctx)
 	if err == nil {
 		err = c.judge(ctx, &v, firstStage)
@@ -86,13 +88,13 @@ func (c *Checker) layOutAsRecorded(ctx context.Context, missing ...string) error
 		return err
 	}
 	recorded, _ := plantopic.ManifestOf(r) // the comparison will report an unreadable manifest
-	c.topics.UseRebuilds(recorded.Rebuilds())
+	c.Topics.UseRebuilds(recorded.Rebuilds())
 	return c.layOut(ctx, missing...)
 }
 
 // readApp begins a verdict. It reads the commits first, so that they can't be newer than the record.
 func (c *Checker) readApp(ctx context.Context) (v verdict, err error) {
-	v.commits, err = plantopic.ReadCommits(ctx, c.client, c.app, false)
+	v.commits, err = plantopic.ReadCommits(ctx, c.Client, c.App, false)
 	if err != nil {
 		return v, err
 	}
@@ -103,14 +105,14 @@ func (c *Checker) readApp(ctx context.Context) (v verdict, err error) {
 // missingOutputs returns the missing topics that a comparison does not need: outputs that no task reads, the topics of
 // global tables, and the command topics of the app's entities.
 func (c *Checker) missingOutputs(ctx context.Context) ([]string, error) {
-	read, written, _ := c.topics.Plan().Topics(c.app)
-	outputs := slices.DeleteFunc(deploy.ExternalTopics(c.topics.Plan()), func(name string) bool {
-		if entityinfo.Commands.IsOfAny(c.topics.Plan().Entities, name) {
+	read, written, _ := c.Topics.Plan().Topics(c.App)
+	outputs := slices.DeleteFunc(deploy.ExternalTopics(c.Topics.Plan()), func(name string) bool {
+		if entityinfo.Commands.IsOfAny(c.Topics.Plan().Entities, name) {
 			return false
 		}
-		return slices.Contains(read, name) || (!slices.Contains(written, name) && !slices.Contains(c.topics.Plan().Globals, name))
+		return slices.Contains(read, name) || (!slices.Contains(written, name) && !slices.Contains(c.Topics.Plan().Globals, name))
 	})
-	found, err := c.client.FindTopics(ctx, outputs)
+	found, err := c.Client.FindTopics(ctx, outputs)
 	return slices.DeleteFunc(outputs, func(name string) bool { return found[name] != nil }), err
 }
 
@@ -120,11 +122,11 @@ func (c *Checker) Check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	createdAtStart := slices.DeleteFunc(missing, func(name string) bool { return !slices.Contains(c.topics.Plan().MessageTopics(), name) })
-	if err := c.topics.LayOut(ctx, createdAtStart...); err != nil {
+	createdAtStart := slices.DeleteFunc(missing, func(name string) bool { return !slices.Contains(c.Topics.Plan().MessageTopics(), name) })
+	if err := c.Topics.LayOut(ctx, createdAtStart...); err != nil {
 		return err
 	}
-	compared, err := c.comparePlans(ctx, nil, c.topics.Manifest(), admittedStage) // as after a reset
+	compared, err := c.comparePlans(ctx, nil, c.Topics.Manifest(), admittedStage) // as after a reset
 	if err == nil && compared.Class == deploy.Incompatible {
 		return refusal(compared.Differences)
 	}
@@ -182,16 +184,16 @@ func (c *Checker) judge(ctx context.Context, v *verdict, at stage) (err error) {
 		return err
 	}
 	if v.restructures && at == admittedStage {
-		v.commits, err = plantopic.ReadCommits(ctx, c.client, c.app, true)
+		v.commits, err = plantopic.ReadCommits(ctx, c.Client, c.App, true)
 		if err != nil {
 			return err
 		}
 	}
 	v.succession = v.change.Succeed(v.commits)
-	v.succession.NoteHandover(c.cfg.Now(), c.cfg.AcceptDuplicatesIn)
+	v.succession.NoteHandover(c.Now(), c.AcceptDuplicatesIn)
 	v.manifest = v.succession.Manifest()
 	inUse := &deploy.Manifest{Stores: v.manifest.Stores, Collected: v.manifest.Collected}
-	if at != firstStage && !maps.Equal(inUse.Rebuilds(), c.topics.Manifest().Rebuilds()) { // the process has chosen its changelogs
+	if at != firstStage && !maps.Equal(inUse.Rebuilds(), c.Topics.Manifest().Rebuilds()) { // the process has chosen its changelogs
 		return errOtherRebuild
 	}
 	if at == admittedStage {
@@ -200,10 +202,10 @@ func (c *Checker) judge(ctx context.Context, v *verdict, at stage) (err error) {
 		}
 	}
 	v.deployment = v.manifest.Deployment()
-	if f := c.cfg.Follower; f != nil {
+	if f := c.Follower; f != nil {
 		v.deployment.NeedsAllOf = v.manifest.NeedsAllOf(f.Rebuild().AcceptsLossIn)
 		f.Rebuild().Seeds.AddTo(v.deployment)
-	} else if !c.cfg.AcceptLostRecords {
+	} else if !c.AcceptLostRecords {
 		v.deployment.NeedsAllOf = v.manifest.NeedsAllOf(v.commits.LacksRecordsOf)
 	}
 	v.encoded, err = v.manifest.Encode()
@@ -213,14 +215,14 @@ func (c *Checker) judge(ctx context.Context, v *verdict, at stage) (err error) {
 // compare compares the plan with the app that v describes, including the checks that need the program's code. It adds the
 // result to v, even if that is a refusal.
 func (c *Checker) compare(ctx context.Context, v *verdict, at stage) error {
-	v.manifest = c.topics.Manifest()
+	v.manifest = c.Topics.Manifest()
 	if err := c.noteTopics(ctx, v.manifest); err != nil {
 		return err
 	}
 	old, err := plantopic.ManifestOf(v.record)
 	if err != nil {
 		return fmt.Errorf("the plan in topic %q: %w; if another program has written that record, start over with a new AppID",
-			plan.ManifestTopicName(c.app), err)
+			plan.ManifestTopicName(c.App), err)
 	}
 	if old == nil {
 		err = c.compareWithoutPlan(ctx, v, at)
@@ -230,7 +232,7 @@ func (c *Checker) compare(ctx context.Context, v *verdict, at stage) error {
 	if err != nil || at != firstStage {
 		return err
 	}
-	if err := plantopic.CheckNeighbours(ctx, c.client, v.manifest); errors.Is(err, plantopic.ErrSharedTopic) {
+	if err := plantopic.CheckNeighbours(ctx, c.Client, v.manifest); errors.Is(err, plantopic.ErrSharedTopic) {
 		v.compared.Refuse(err.Error())
 	} else if err != nil {
 		return err
@@ -249,7 +251,7 @@ func (c *Checker) compareChange(ctx context.Context, v *verdict, old *deploy.Man
 	}
 	structure := old.Structure()
 	stores := len(old.Stores) + len(old.Repartitions)
-	c.ids.RanWith(old)
+	c.IDs.RanWith(old)
 	v.compared, err = c.comparePlans(ctx, old, v.manifest, at)
 	if err != nil {
 		return err
@@ -262,14 +264,14 @@ func (c *Checker) compareChange(ctx context.Context, v *verdict, old *deploy.Man
 
 // comparePlans compares two manifests. old may be nil.
 func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifest, at stage) (*deploy.Comparison, error) {
-	options := plantopic.CompareOptions{Admitted: at == admittedStage, AtLeastOnce: c.cfg.AtLeastOnce, Pending: c.PendingRebuild()}
+	options := plantopic.CompareOptions{Admitted: at == admittedStage, AtLeastOnce: c.AtLeastOnce, Pending: c.PendingRebuild()}
 	return deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
-		compared, err := plantopic.Compare(ctx, c.client, old, edited, options)
+		compared, err := plantopic.Compare(ctx, c.Client, old, edited, options)
 		if err != nil {
 			return nil, err
 		}
 		if !old.IsRecorded() { // the app may have been reset
-			conflicts, err := plantopic.FormatConflicts(ctx, c.client, edited)
+			conflicts, err := plantopic.FormatConflicts(ctx, c.Client, edited)
 			if err != nil {
 				return nil, err
 			}
@@ -278,7 +280,7 @@ func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifes
 		if options.Admitted { // the handover checks the cut that it has chosen
 			return compared, nil
 		}
-		if err := downstream.Compare(ctx, c.client, compared, c.cfg.AcceptDuplicatesIn); err != nil {
+		if err := downstream.Compare(ctx, c.Client, compared, c.AcceptDuplicatesIn); err != nil {
 			return nil, err
 		}
 		return compared, c.compareCut(ctx, compared)
@@ -296,7 +298,7 @@ func refusal(differences []deploy.Difference) error {
 
 // isChanging reports whether the app's group is rebalancing, or its record has been replaced.
 func (c *Checker) isChanging(ctx context.Context, record transition.Record) bool {
-	if group, err := c.client.DescribeGroup(ctx, c.app); err == nil && len(group.Members) > 0 && group.State != "Stable" {
+	if group, err := c.Client.DescribeGroup(ctx, c.App); err == nil && len(group.Members) > 0 && group.State != "Stable" {
 		return true
 	}
 	now, err := c.lifecycle.Read(ctx)
@@ -309,7 +311,7 @@ func (c *Checker) noteTopics(ctx context.Context, manifest *deploy.Manifest) err
 	for _, t := range manifest.Topics {
 		names = append(names, t.Topic)
 	}
-	ids, err := c.ids.LookUp(ctx, names...)
+	ids, err := c.IDs.LookUp(ctx, names...)
 	if err != nil {
 		return err
 	}
@@ -320,7 +322,7 @@ func (c *Checker) noteTopics(ctx context.Context, manifest *deploy.Manifest) err
 			continue
 		}
 		t.ID = plantopic.ManifestID(id.Topic)
-		configs, err := c.client.TopicConfigs(ctx, t.Topic)
+		configs, err := c.Client.TopicConfigs(ctx, t.Topic)
 		if err != nil && !errors.Is(err, client.ErrNotAuthorized) { // only a rebuild or a reset requires this permission
 			return err
 		}

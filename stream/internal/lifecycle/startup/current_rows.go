@@ -29,7 +29,7 @@ func (c *Checker) unreadUpdates(ctx context.Context, pending *deploy.Rebuild) (r
 			return nil, fmt.Errorf("look for unread updates in topic %s: %w", topic, err)
 		}
 		if !isRead {
-			refusals = append(refusals, deploy.Refusal(c.topics.Plan().Input(topic).Operator,
+			refusals = append(refusals, deploy.Refusal(c.Topics.Plan().Input(topic).Operator,
 				fmt.Sprintf("the app has unread updates in topic %s, and compaction may have removed the rows that they replace", topic),
 				deploy.Manual("let the previous version catch up, and keep it running if updates keep arriving").To("deploy at once", deploy.KeepsData),
 				deploy.Manual("change the table in one deploy, and add FromRetained in the next").To("do without that version", deploy.KeepsData),
@@ -41,14 +41,14 @@ func (c *Checker) unreadUpdates(ctx context.Context, pending *deploy.Rebuild) (r
 
 // awaitRead reports whether the app soon reads all records that a topic has now, apart from those that it can't read.
 func (c *Checker) awaitRead(ctx context.Context, topic string) (bool, error) {
-	starts, ends, err := c.client.Bounds(ctx, c.topics.PartitionsOf(topic), true)
+	starts, ends, err := c.Client.Bounds(ctx, c.Topics.PartitionsOf(topic), true)
 	if err != nil {
 		return false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, caughtUpWithin+c.cfg.CommitInterval)
+	ctx, cancel := context.WithTimeout(ctx, caughtUpWithin+c.CommitInterval)
 	defer cancel()
 	for range pause.Every(ctx, rebuild.PollInterval) {
-		committed, _ := plantopic.ReadOffsets(ctx, c.client, c.app) // after a failure, the next attempt decides
+		committed, _ := plantopic.ReadOffsets(ctx, c.Client, c.App) // after a failure, the next attempt decides
 		maps.DeleteFunc(ends, func(p client.Partition, end int64) bool {
 			return max(starts[p], committed[p].FirstUnread()) >= end || committed[p].Checkpoint.Input.Postponed == checkpoint.UntilNextProgram
 		})

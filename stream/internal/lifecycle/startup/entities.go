@@ -11,11 +11,11 @@ import (
 
 // guardEntities gives each of the program's entities a guard, and checks them. It changes nothing in the cluster.
 func (d *Deployer) guardEntities(ctx context.Context) error {
-	for i := range d.topics.Plan().Entities {
-		e := &d.topics.Plan().Entities[i]
-		d.guards = append(d.guards, &catalog.Guard{Client: d.client, Entity: e, App: d.app})
-		if has := d.topics.Layout().Partitions[entityinfo.Commands.Of(e.Name)]; e.Partitions != 0 && e.Partitions < has { // the guard refuses more
-			d.log.Warn().Str("entity", e.Name).Msgf("the program asks for Partitions(%d), but partitions can't be removed: "+
+	for i := range d.Topics.Plan().Entities {
+		e := &d.Topics.Plan().Entities[i]
+		d.guards = append(d.guards, &catalog.Guard{Client: d.Client, Entity: e, App: d.App})
+		if has := d.Topics.Layout().Partitions[entityinfo.Commands.Of(e.Name)]; e.Partitions != 0 && e.Partitions < has { // the guard refuses more
+			d.Log.Warn().Str("entity", e.Name).Msgf("the program asks for Partitions(%d), but partitions can't be removed: "+
 				"the entity keeps its %d, so change the option to Partitions(%[2]d)", e.Partitions, has)
 		}
 	}
@@ -41,8 +41,8 @@ func (d *Deployer) checkEntities(ctx context.Context) error {
 // claimEntities makes the app the writer of its entities. The process must be a member of the group.
 func (d *Deployer) claimEntities(ctx context.Context) error {
 	var catalogs []client.NewTopic
-	for _, e := range d.topics.Plan().Entities {
-		catalogs = append(catalogs, catalog.Topic(e.Name, d.cfg.ReplicationFactor))
+	for _, e := range d.Topics.Plan().Entities {
+		catalogs = append(catalogs, catalog.Topic(e.Name, d.ReplicationFactor))
 	}
 	if err := d.creator.CreateInternal(ctx, catalogs); err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 
 // checkHistory returns an error unless the app's state is consistent with its committed offsets.
 func (c *Checker) checkHistory(ctx context.Context) error {
-	if err := plantopic.CheckHistory(ctx, c.client, c.topics.Manifest()); err != nil {
+	if err := plantopic.CheckHistory(ctx, c.Client, c.Topics.Manifest()); err != nil {
 		return err
 	}
 	return c.checkSetByOthers(ctx)
@@ -26,14 +26,14 @@ func (c *Checker) checkHistory(ctx context.Context) error {
 // checkSetByOthers returns an error if another program, such as kafka-consumer-groups.sh, has replaced any offset of an
 // input that feeds a store. Setting offsets is allowed while the stores are still empty.
 func (c *Checker) checkSetByOthers(ctx context.Context) error {
-	if c.cfg.AcceptLostRecords {
+	if c.AcceptLostRecords {
 		return nil
 	}
-	committed, err := plantopic.ReadOffsets(ctx, c.client, c.app)
+	committed, err := plantopic.ReadOffsets(ctx, c.Client, c.App)
 	if err != nil {
 		return err
 	}
-	mine := c.topics.Manifest()
+	mine := c.Topics.Manifest()
 	feeds := mine.StateByInput(nil)
 	for _, topic := range mine.InputTopics() {
 		if !committed.HasForeign(topic) {
@@ -51,7 +51,7 @@ func (c *Checker) checkSetByOthers(ctx context.Context) error {
 				What: fmt.Sprintf("another program has set the offsets of topic %s, which feeds the state of %q, "+
 					"so records could count twice or not at all", topic, feeds[topic]),
 				Do: fmt.Sprintf("start the app over with `leat app reset %s`; to continue there with the present state, start once with "+
-					"--accept-lost-records (Config.AcceptLostRecords)", c.app),
+					"--accept-lost-records (Config.AcceptLostRecords)", c.App),
 			}
 		}
 	}
@@ -73,7 +73,7 @@ func recomputableChangelogs(m *deploy.Manifest, operators []string) []string {
 // because it keeps both the store and the offset.
 func (c *Checker) checkKeptInput(ctx context.Context, topic string) error {
 	var names, changelogs []string
-	for _, s := range c.topics.Manifest().StoresOfKeptInput(topic) {
+	for _, s := range c.Topics.Manifest().StoresOfKeptInput(topic) {
 		if s.Changelog != "" {
 			names = append(names, s.Name)
 			changelogs = append(changelogs, s.Changelog)
@@ -94,13 +94,13 @@ func (c *Checker) checkKeptInput(ctx context.Context, topic string) error {
 
 // offsetReplaced reports whether some changelogs already held state when another program set an offset.
 func (c *Checker) offsetReplaced(ctx context.Context, changelogs []string) (bool, error) {
-	written, err := plantopic.FirstWritten(ctx, c.client, c.app, changelogs)
+	written, err := plantopic.FirstWritten(ctx, c.Client, c.App, changelogs)
 	if err != nil || written == "" {
 		return false, err
 	}
 	// Other programs can only set the offsets of a stopped app. So a running process has passed this check with the same
 	// offsets, and some of its tasks just haven't committed yet.
-	group, err := c.client.DescribeGroup(ctx, c.app)
+	group, err := c.Client.DescribeGroup(ctx, c.App)
 	if err != nil {
 		return false, err
 	}
@@ -110,7 +110,7 @@ func (c *Checker) offsetReplaced(ctx context.Context, changelogs []string) (bool
 
 // compareHistory adds a refusal to compared if no program could safely resume from the app's state and offsets.
 func (c *Checker) compareHistory(ctx context.Context, compared *deploy.Comparison, commits deploy.Commits) error {
-	if err := plantopic.CompareHistory(ctx, c.client, compared); err != nil || compared.Running == nil || compared.Refusal != "" {
+	if err := plantopic.CompareHistory(ctx, c.Client, compared); err != nil || compared.Running == nil || compared.Refusal != "" {
 		return err
 	}
 	err := c.checkSetByOthers(ctx)

@@ -29,23 +29,23 @@ const sampleTimeout = 15 * time.Second
 
 // misplacedKeys checks the inputs that the app is about to read for the first time, and reports those whose keys are
 // in the wrong partitions. If rebuild isn't nil, its inputs are checked too, from their beginning.
-func (e *env) misplacedKeys(ctx context.Context, commits deploy.Commits, rebuild *deploy.Rebuild) []deploy.Difference {
-	if e.cfg.Follower != nil { // the app has checked its rebuild's inputs
+func (c *Checker) misplacedKeys(ctx context.Context, commits deploy.Commits, rebuild *deploy.Rebuild) []deploy.Difference {
+	if c.Follower != nil { // the app has checked its rebuild's inputs
 		return nil
 	}
-	if found := e.misplacedKeysOf(ctx, e.topics.Plan(), commits, nil); found != nil || rebuild == nil {
+	if found := c.misplacedKeysOf(ctx, c.Topics.Plan(), commits, nil); found != nil || rebuild == nil {
 		return found
 	}
-	return e.misplacedKeysOf(ctx, e.topics.Plan().ForRebuild(rebuild.Scope()), nil, rebuild.Retraced)
+	return c.misplacedKeysOf(ctx, c.Topics.Plan().ForRebuild(rebuild.Scope()), nil, rebuild.Retraced)
 }
 
 // unhashedKeys returns a refusal for each difference that relies on Kafka's hash in an input whose producers don't use it.
-func (e *env) unhashedKeys(ctx context.Context, differences []deploy.Difference) (found []deploy.Difference) {
+func (c *Checker) unhashedKeys(ctx context.Context, differences []deploy.Difference) (found []deploy.Difference) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	for _, d := range differences {
 		input, refusal := d.NeedsKafkaHash()
-		if input != nil && e.nextKeys(ctx, plan.Source{Topic: plan.Topic{Name: input.Topic}}, input.Partitions, nil).HasMisplaced() {
+		if input != nil && c.nextKeys(ctx, plan.Source{Topic: plan.Topic{Name: input.Topic}}, input.Partitions, nil).HasMisplaced() {
 			found = append(found, refusal)
 		}
 	}
@@ -53,12 +53,12 @@ func (e *env) unhashedKeys(ctx context.Context, differences []deploy.Difference)
 }
 
 // misplacedKeysOf checks one plan. The keys of an input in retraced only have to fit its original partition count.
-func (e *env) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits deploy.Commits, retraced map[string]int32) (found []deploy.Difference) {
+func (c *Checker) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits deploy.Commits, retraced map[string]int32) (found []deploy.Difference) {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	begins := func(s plan.Source) bool { // count only tasks' commits, because a reset commits offsets too
-		return !s.Internal && !slices.ContainsFunc(commits[s.Name], func(c checkpoint.Commit) bool {
-			return c.Checkpoint.Task.Commits > 0 || c.Checkpoint.Input.Split.From > 0
+		return !s.Internal && !slices.ContainsFunc(commits[s.Name], func(commit checkpoint.Commit) bool {
+			return commit.Checkpoint.Task.Commits > 0 || commit.Checkpoint.Input.Split.From > 0
 		})
 	}
 	for i := range p.SubTopologies {
@@ -71,13 +71,13 @@ func (e *env) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits dep
 			}
 			partitioners := map[string]record.Partitioner{}
 			for _, s := range group {
-				isRescaled := s.ReadsEvents() && e.cfg.Lineages.IsRescaledEntity(ctx, s.Name)
+				isRescaled := s.ReadsEvents() && c.Lineages.IsRescaledEntity(ctx, s.Name)
 				if s.Internal || (isRescaled && s.FollowsLineage()) {
-					partitioners[s.FullName(e.app)] = record.KafkaHash
+					partitioners[s.FullName(c.App)] = record.KafkaHash
 					continue
 				}
-				next := e.nextKeys(ctx, s, cmp.Or(retraced[s.Name], e.topics.Layout().Partitions[s.Name]), commits)
-				if e.topics.Plan().FeedOf(s.Name) != nil { // only Leat writes this topic, so one misplaced key proves that partitions were added
+				next := c.nextKeys(ctx, s, cmp.Or(retraced[s.Name], c.Topics.Layout().Partitions[s.Name]), commits)
+				if c.Topics.Plan().FeedOf(s.Name) != nil { // only Leat writes this topic, so one misplaced key proves that partitions were added
 					isRescaled = next.MayBeResized()
 				}
 				switch by, known := next.Partitioner(); {
@@ -89,7 +89,7 @@ func (e *env) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits dep
 					partitioners[s.Name] = record.OtherHash
 				}
 			}
-			found = append(found, e.otherPartitioners(group, partitioners)...)
+			found = append(found, c.otherPartitioners(group, partitioners)...)
 		}
 	}
 	return found
@@ -115,19 +115,19 @@ func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
 }
 
 // nextKeys returns a sample of the keys that a source would read next.
-func (e *env) nextKeys(ctx context.Context, s plan.Source, partitions int32, commits deploy.Commits) *keys.Oldest {
+func (c *Checker) nextKeys(ctx context.Context, s plan.Source, partitions int32, commits deploy.Commits) *keys.Oldest {
 	if partitions < 2 || (s.Start == plan.Latest && commits[s.Name] == nil) {
 		return keys.NewOldest(partitions)
 	}
-	if e.topics.Plan().IsOwnEvents(s.Name) || e.topics.Plan().FeedOf(s.Name) != nil { // reading a missing topic would wait for it to appear
-		if found, err := e.client.Topics(ctx, s.Name); err == nil && found[s.Name] == nil {
+	if c.Topics.Plan().IsOwnEvents(s.Name) || c.Topics.Plan().FeedOf(s.Name) != nil { // reading a missing topic would wait for it to appear
+		if found, err := c.Client.Topics(ctx, s.Name); err == nil && found[s.Name] == nil {
 			return keys.NewOldest(partitions)
 		}
 	}
 	committed := func(p client.Partition) int64 { return commits.At(p.Topic, p.Partition).Offset }
-	next, err := topics.OldestKeys(ctx, e.client, s.Name, partitions, committed)
+	next, err := topics.OldestKeys(ctx, c.Client, s.Name, partitions, committed)
 	if err != nil {
-		e.log.Info().Err(err).Str("topic", s.Name).Msg("cannot check whether the keys of the topic are in the right partitions")
+		c.Log.Info().Err(err).Str("topic", s.Name).Msg("cannot check whether the keys of the topic are in the right partitions")
 	}
 	return next
 }
@@ -147,11 +147,11 @@ var partitionerNames = map[record.Partitioner]string{record.SaramaHash: "SaramaH
 // otherPartitioners returns a difference for each source that uses a non-default partitioner and disagrees with
 // another topic in its co-partitioned group. Topics that all use the same partitioner are fine, whichever it is.
 // partitioners maps topics to their partitioners, where known.
-func (e *env) otherPartitioners(group []plan.Source, partitioners map[string]record.Partitioner) (found []deploy.Difference) {
+func (c *Checker) otherPartitioners(group []plan.Source, partitioners map[string]record.Partitioner) (found []deploy.Difference) {
 	for _, s := range group {
 		by, known := partitioners[s.Name]
 		at := slices.IndexFunc(group, func(other plan.Source) bool {
-			its, known := partitioners[other.FullName(e.app)]
+			its, known := partitioners[other.FullName(c.App)]
 			knownToDiffer := its != by && its != record.OtherHash && by != record.OtherHash
 			return known && (its == record.KafkaHash || knownToDiffer)
 		})
@@ -159,7 +159,7 @@ func (e *env) otherPartitioners(group []plan.Source, partitioners map[string]rec
 			continue
 		}
 		what := fmt.Sprintf("the producers of topic %s use another partitioner than those of topic %s, so most records with the same key would not meet",
-			s.Name, group[at].FullName(e.app))
+			s.Name, group[at].FullName(c.App))
 		edit := deploy.Manual("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by])
 		found = append(found, deploy.Refusal(s.Operator, what, edit.To(keysMeet, deploy.KeepsData)))
 	}

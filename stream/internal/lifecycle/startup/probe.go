@@ -87,13 +87,13 @@ func (p *Probe) choose(ctx context.Context, order *Cut) (err error) {
 
 func (p *Probe) chooseEnds(ctx context.Context) (err error) {
 	queues := slices.DeleteFunc(p.Checker.PlacesToDrain().Required, func(place deploy.Place) bool { return place.Store != nil })
-	p.ends, err = plantopic.ListOffsets(ctx, p.Checker.client, deploy.TopicsOf(queues), client.LatestOffset)
+	p.ends, err = plantopic.ListOffsets(ctx, p.Checker.Client, deploy.TopicsOf(queues), client.LatestOffset)
 	return err
 }
 
 // measure updates p.remaining, and returns a topic in which the previous version has yet to reach p.ends, or "".
 func (p *Probe) measure(ctx context.Context) (undrained string, err error) {
-	commits, err := plantopic.ReadCommits(ctx, p.Checker.client, p.Checker.app, false)
+	commits, err := plantopic.ReadCommits(ctx, p.Checker.Client, p.Checker.App, false)
 	if err != nil {
 		return "", err
 	}

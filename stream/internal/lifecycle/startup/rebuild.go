@@ -18,7 +18,7 @@ func (c *Checker) PendingRebuild() *deploy.Rebuild { return c.atStart.compared.R
 // ServingManifest returns the manifest that was recorded during Prepare, or an empty one. It includes topics that have been deleted.
 func (c *Checker) ServingManifest() (*deploy.Manifest, error) {
 	recorded, err := plantopic.ManifestOf(c.atStart.record)
-	return cmp.Or(recorded, &deploy.Manifest{App: c.app}), err
+	return cmp.Or(recorded, &deploy.Manifest{App: c.App}), err
 }
 
 // PlacesToDrain lists where a handover waits for the previous version's records in flight.

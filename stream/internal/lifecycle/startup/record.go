@@ -43,7 +43,7 @@ func (d *Deployer) amendPlan(ctx context.Context, hasTasks bool) (verdict, error
 		if err := d.createBeforeManifest(ctx, &v); err != nil {
 			return v, err
 		}
-		err = transition.Amend(ctx, d.lifecycle, r, d.program, v.encoded)
+		err = transition.Amend(ctx, d.checker.lifecycle, r, d.program, v.encoded)
 		if err == nil {
 			d.logConsequences(&v)
 		}
@@ -56,7 +56,7 @@ func (d *Deployer) amendPlan(ctx context.Context, hasTasks bool) (verdict, error
 // CreatePlanTopic makes sure that an operation can be recorded.
 func (d *Deployer) CreatePlanTopic(ctx context.Context) error {
 	topic := d.creator.PlanTopic()
-	if found, err := d.client.Topics(ctx, topic.Name); err != nil || len(found) > 0 {
+	if found, err := d.Client.Topics(ctx, topic.Name); err != nil || len(found) > 0 {
 		return err
 	}
 	return d.creator.CreateInternal(ctx, []client.NewTopic{topic})
@@ -104,7 +104,7 @@ func (d *Deployer) Verify(ctx context.Context, r transition.Record, isRehearsal 
 
 // judgeHeld compares the program with a held app, and checks that the deploy needs no rebuild that this process doesn't run.
 func (d *Deployer) judgeHeld(ctx context.Context, r transition.Record) (verdict, error) {
-	commits, err := plantopic.ReadCommits(ctx, d.client, d.app, true)
+	commits, err := plantopic.ReadCommits(ctx, d.Client, d.App, true)
 	v := verdict{record: r, commits: commits}
 	if err == nil {
 		err = d.checker.judge(ctx, &v, admittedStage)
@@ -119,7 +119,7 @@ func (d *Deployer) judgeHeld(ctx context.Context, r transition.Record) (verdict,
 // would look deleted to the next process that starts. A new app's other topics come after its first manifest, because
 // internal topics without a plan look as if the plan had been lost.
 func (d *Deployer) createBeforeManifest(ctx context.Context, v *verdict) error {
-	if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
+	if err := plantopic.CheckNeighbours(ctx, d.Client, d.Topics.Manifest()); err != nil {
 		return err
 	}
 	if err := d.CreatePlanTopic(ctx); err != nil {
@@ -136,15 +136,15 @@ func (d *Deployer) createBeforeManifest(ctx context.Context, v *verdict) error {
 
 func (d *Deployer) logConsequences(v *verdict) {
 	if v.change.RestoredTo != "" {
-		d.log.Info().Msg("the cluster was restored from a backup, and the app continues from that instant")
+		d.Log.Info().Msg("the cluster was restored from a backup, and the app continues from that instant")
 	}
 	if outputs := v.succession.UncorrectedOutputs(); len(outputs) > 0 {
-		d.log.Warn().Strs("outputs", outputs).Msg("these outputs keep their outdated rows, because their tables' keys, partitions or inputs " +
+		d.Log.Warn().Strs("outputs", outputs).Msg("these outputs keep their outdated rows, because their tables' keys, partitions or inputs " +
 			"differ from those before the reset or restore: for an exact copy, write the table to a new topic or sink")
 	}
 	d.logStarts(v.manifest)
 	if previous := v.manifest.Previous; v.restructures && previous != nil && len(previous.Unfinished) > 0 {
-		d.log.Warn().Strs("stores", previous.Unfinished).
+		d.Log.Warn().Strs("stores", previous.Unfinished).
 			Msg("the previous version has left unfinished records, so it would have to recompute these stores in order to return")
 	}
 }
@@ -154,7 +154,7 @@ func (d *Deployer) logStarts(recorded *deploy.Manifest) {
 	began := recorded.Deployment().Began
 	for _, s := range recorded.Stores {
 		if time, found := began[s.Name]; found && recorded.AwaitsBackfill(s.Name) {
-			d.log.Info().Str("operator", s.Operator).Str("until", plan.TimeText(s.Windows.PartialUntil(time))).
+			d.Log.Info().Str("operator", s.Operator).Str("until", plan.TimeText(s.Windows.PartialUntil(time))).
 				Msg("a new operator leaves out the windows that begin at or before this time, because it has missed some of their records")
 		}
 	}

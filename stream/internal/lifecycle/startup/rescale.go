@@ -16,12 +16,12 @@ import (
 // if that had happened. PrepareRescale creates the new changelogs, so that standbys can follow them.
 func (d *Deployer) PrepareRescale(ctx context.Context, next *deploy.Manifest, partitions map[string]int32) error {
 	d.rescales = true
-	d.topics.UseRebuilds(next.Rebuilds())
-	d.topics.AssumePartitions(partitions)
-	if err := d.topics.LayOut(ctx); err != nil {
+	d.Topics.UseRebuilds(next.Rebuilds())
+	d.Topics.AssumePartitions(partitions)
+	if err := d.Topics.LayOut(ctx); err != nil {
 		return err
 	}
-	d.client.ExpectTopics()
+	d.Client.ExpectTopics()
 	if err := d.guardEntities(ctx); err != nil {
 		return err
 	}
@@ -38,11 +38,11 @@ func (d *Deployer) PrepareRescale(ctx context.Context, next *deploy.Manifest, pa
 // layOut calls [topics.Set.LayOut]. If the topics no longer fit the plan, and it can tell what has changed since the last run, it adds
 // the cause and a remedy to the error.
 func (c *Checker) layOut(ctx context.Context, missing ...string) error {
-	wrong := c.topics.LayOut(ctx, missing...)
+	wrong := c.Topics.LayOut(ctx, missing...)
 	if wrong == nil {
 		return nil
 	}
-	h, err := plantopic.ReadHistory(ctx, c.client, c.app)
+	h, err := plantopic.ReadHistory(ctx, c.Client, c.App)
 	if err == nil && h.IsHeld() {
 		return h.Unfinished.Refusal()
 	}
@@ -50,12 +50,12 @@ func (c *Checker) layOut(ctx context.Context, missing ...string) error {
 	if err != nil || old == nil {
 		return wrong
 	}
-	found, err := c.client.Topics(ctx, c.topics.Names()...)
+	found, err := c.Client.Topics(ctx, c.Topics.Names()...)
 	if err != nil {
 		return wrong
 	}
 	for _, t := range old.Topics {
-		if found[t.Topic] == nil && old.ReadsUsersTopic(t.Topic) && slices.Contains(c.topics.Names(), t.Topic) {
+		if found[t.Topic] == nil && old.ReadsUsersTopic(t.Topic) && slices.Contains(c.Topics.Names(), t.Topic) {
 			return fmt.Errorf("%s; otherwise: %w", deploy.UndeleteAdvice(t.Topic), wrong)
 		}
 		hasState := slices.ContainsFunc(old.Stores, func(s deploy.ManifestStore) bool { return slices.Contains(s.Sources, t.Topic) })

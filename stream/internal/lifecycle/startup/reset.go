@@ -56,13 +56,13 @@ func FindStateDir(ctx context.Context, c *client.Client, dirs []string) (found s
 // every store in every process. The stores are rebuilt either way, so the result only decides
 // between one log line and a warning per store.
 func (d *Deployer) findReset() bool {
-	dir := d.cfg.StateDir
+	dir := d.StateDir
 	if dir == "" {
 		return false
 	}
 	last := readOrigin(dir)
-	now := origin{App: d.app, Cluster: d.ids.Cluster(), ID: plantopic.TopicID(d.result.origin)}
-	now.Plan = plantopic.ManifestID(d.ids.LastID(plan.ManifestTopicName(d.app)).Topic)
+	now := origin{App: d.App, Cluster: d.IDs.Cluster(), ID: plantopic.TopicID(d.result.origin)}
+	now.Plan = plantopic.ManifestID(d.IDs.LastID(plan.ManifestTopicName(d.App)).Topic)
 	if last == now {
 		return false
 	}
@@ -72,12 +72,12 @@ func (d *Deployer) findReset() bool {
 		err = os.WriteFile(path, content, 0o644)
 	}
 	if err != nil {
-		d.log.Warn().Err(err).Str("file", path).Msg("saving the origin of the state failed; after a reset, the app will warn about each of its stores")
+		d.Log.Warn().Err(err).Str("file", path).Msg("saving the origin of the state failed; after a reset, the app will warn about each of its stores")
 	}
 	hasOrigin := d.result.origin != [16]byte{} // otherwise somebody has deleted the plan topic
 	isReset := last.App == now.App && last.Cluster == now.Cluster && last.ID != now.ID && hasOrigin
 	if isReset {
-		d.log.Info().Str("directory", dir).Msg("the app was reset or restored, so its stores in the state directory start over")
+		d.Log.Info().Str("directory", dir).Msg("the app was reset or restored, so its stores in the state directory start over")
 	}
 	return isReset
 }

@@ -24,24 +24,24 @@ import (
 
 // checkRestore sets change.RestoredTo if the app has yet to run on a restored cluster. It returns a [report.HistoryError]
 // if that needs the operator's confirmation.
-func (e *env) checkRestore(ctx context.Context, old *deploy.Manifest, change *deploy.Change, commits deploy.Commits) error {
-	if e.cfg.Follower != nil { // a rebuild has no effects, and its app has made this check
+func (c *Checker) checkRestore(ctx context.Context, old *deploy.Manifest, change *deploy.Change, commits deploy.Commits) error {
+	if c.Follower != nil { // a rebuild has no effects, and its app has made this check
 		return nil
 	}
-	cluster, err := e.client.ClusterID(ctx)
+	cluster, err := c.Client.ClusterID(ctx)
 	if err != nil || cluster == old.Restore.Cluster {
 		return err
 	}
-	isRestored, lastCommit, err := e.findRestore(ctx, cluster, commits)
+	isRestored, lastCommit, err := c.findRestore(ctx, cluster, commits)
 	if err != nil || !isRestored {
 		return err
 	}
-	if err := e.checkRestoredOffsets(ctx, old, commits); err != nil {
+	if err := c.checkRestoredOffsets(ctx, old, commits); err != nil {
 		return err
 	}
 	change.RestoredTo = cluster
-	consequences := e.consequencesOfRestore(change)
-	if len(consequences) == 0 || e.cfg.AcceptLostRecords {
+	consequences := c.consequencesOfRestore(change)
+	if len(consequences) == 0 || c.AcceptLostRecords {
 		return nil
 	}
 	what := "the cluster was restored from a backup"
@@ -62,12 +62,12 @@ func (e *env) checkRestore(ctx context.Context, old *deploy.Manifest, change *de
 //
 // A damaged backup can lose the offsets of an idle task, and keep those that busy tasks have committed later.
 // [Checker.CheckOffsets] only notices if all offsets are gone.
-func (e *env) checkRestoredOffsets(ctx context.Context, old *deploy.Manifest, commits deploy.Commits) error {
-	if e.cfg.AcceptLostRecords {
+func (c *Checker) checkRestoredOffsets(ctx context.Context, old *deploy.Manifest, commits deploy.Commits) error {
+	if c.AcceptLostRecords {
 		return nil
 	}
-	read, _, _ := e.topics.Plan().Topics(e.app)
-	found, err := e.client.Topics(ctx, read...)
+	read, _, _ := c.Topics.Plan().Topics(c.App)
+	found, err := c.Client.Topics(ctx, read...)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (e *env) checkRestoredOffsets(ctx context.Context, old *deploy.Manifest, co
 			}
 		}
 	}
-	starts, ends, err := e.client.Bounds(ctx, uncommitted, true)
+	starts, ends, err := c.Client.Bounds(ctx, uncommitted, true)
 	uncommitted = slices.DeleteFunc(uncommitted, func(p client.Partition) bool { return starts[p] == ends[p] })
 	if err != nil || len(uncommitted) == 0 {
 		return err
@@ -90,17 +90,17 @@ func (e *env) checkRestoredOffsets(ctx context.Context, old *deploy.Manifest, co
 	return &report.HistoryError{
 		What: fmt.Sprintf("the cluster was restored from a backup in which the app has no offsets for %v, so it would read them from their beginning", uncommitted),
 		Do: fmt.Sprintf("if the restore has lost records of __consumer_offsets, start the app over with `leat app reset %s`; "+
-			"otherwise the app had not read them yet, so start once with --accept-lost-records (Config.AcceptLostRecords)", e.app),
+			"otherwise the app had not read them yet, so start once with --accept-lost-records (Config.AcceptLostRecords)", c.App),
 	}
 }
 
 // findRestore reports whether any of the program's checkpoints were committed before the cluster was restored. lastCommit
 // is the time of the newest such commit in Unix seconds, or 0 if that is unknown.
-func (e *env) findRestore(ctx context.Context, cluster string, commits deploy.Commits) (isRestored bool, lastCommit int64, err error) {
-	read, _, _ := e.topics.Plan().Topics(e.app)
-	isSuspect := func(c checkpoint.Commit) bool { return c.Checkpoint.Provenance.IsFromOtherCluster(cluster) }
+func (c *Checker) findRestore(ctx context.Context, cluster string, commits deploy.Commits) (isRestored bool, lastCommit int64, err error) {
+	read, _, _ := c.Topics.Plan().Topics(c.App)
+	isSuspect := func(commit checkpoint.Commit) bool { return commit.Checkpoint.Provenance.IsFromOtherCluster(cluster) }
 	suspects := slices.DeleteFunc(slices.Clone(read), func(topic string) bool { return !slices.ContainsFunc(commits[topic], isSuspect) })
-	ids, err := e.ids.LookUp(ctx, suspects...)
+	ids, err := c.IDs.LookUp(ctx, suspects...)
 	for name, id := range ids {
 		for _, commit := range commits[name] {
 			if commit.Checkpoint.IsFor(id.Topic) && isSuspect(commit) {
@@ -113,8 +113,8 @@ func (e *env) findRestore(ctx context.Context, cluster string, commits deploy.Co
 }
 
 // consequencesOfRestore says what may be repeated or lost in each system that the program touches.
-func (e *env) consequencesOfRestore(change *deploy.Change) (lines []string) {
-	p := e.topics.Plan()
+func (c *Checker) consequencesOfRestore(change *deploy.Change) (lines []string) {
+	p := c.Topics.Plan()
 	for _, feed := range p.Feeds {
 		if feed.IsLocal() { // standard input isn't another system
 			continue
@@ -125,7 +125,7 @@ func (e *env) consequencesOfRestore(change *deploy.Change) (lines []string) {
 	for _, sub := range p.SubTopologies {
 		for _, sink := range sub.Sinks {
 			if sink.Target != nil {
-				lines = append(lines, describeRestoredSink(sink, convergences[sink.FullName(e.app)]))
+				lines = append(lines, describeRestoredSink(sink, convergences[sink.FullName(c.App)]))
 			}
 		}
 	}
@@ -135,7 +135,7 @@ func (e *env) consequencesOfRestore(change *deploy.Change) (lines []string) {
 				"it began later, and may make them again with new IDs.", entity.Name))
 		}
 	}
-	for _, o := range e.topics.Manifest().Operators {
+	for _, o := range c.Topics.Manifest().Operators {
 		if o.Role != prop.Sink && (o.Calls == prop.ForEffects || o.Calls == prop.ForAnswers) {
 			lines = append(lines, fmt.Sprintf("Operator %q will repeat its calls for the records that it had not finished by then.", o.Name))
 		}

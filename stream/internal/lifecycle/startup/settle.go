@@ -37,7 +37,7 @@ const (
 // Deployer takes a process through its start. Call [Deployer.Prepare] or [Deployer.PrepareRescale] once. The other
 // methods are then safe for concurrent use.
 type Deployer struct {
-	*env
+	*Config
 	checker  *Checker
 	creator  *topics.Creator
 	result   *Result
@@ -58,15 +58,15 @@ type Deployer struct {
 // app's topics to foundIDs, which may keep the map.
 func NewDeployer(cfg Config, creator *topics.Creator, foundIDs func(map[string]state.LogID)) *Deployer {
 	c := NewChecker(cfg)
-	result := &Result{app: c.app, topics: c.topics, ids: c.ids, ready: make(chan struct{})}
-	return &Deployer{env: c.env, checker: c, creator: creator, result: result, foundIDs: foundIDs, busy: semaphore.NewWeighted(1)}
+	result := &Result{app: c.App, topics: c.Topics, ids: c.IDs, ready: make(chan struct{})}
+	return &Deployer{Config: c.Config, checker: c, creator: creator, result: result, foundIDs: foundIDs, busy: semaphore.NewWeighted(1)}
 }
 
 // Checker returns the Checker that Prepare and Settle use.
 func (d *Deployer) Checker() *Checker { return d.checker }
 
 // Lifecycle returns the log with the app's record.
-func (d *Deployer) Lifecycle() *plantopic.Log { return d.lifecycle }
+func (d *Deployer) Lifecycle() *plantopic.Log { return d.checker.lifecycle }
 
 // Program returns the program's ID for [transition.Record].
 func (d *Deployer) Program() string { return d.program }
@@ -108,7 +108,7 @@ func (d *Deployer) Result() *Result { return d.result }
 // Prepare combines the plan with the topics of the cluster, and compares it with the plan of the last run. It changes nothing,
 // except that it creates the empty topics of new sources: like all inputs, they must exist before their IDs are recorded.
 func (d *Deployer) Prepare(ctx context.Context) error {
-	if err := plantopic.CheckRelease(ctx, d.client, d.app); err != nil {
+	if err := plantopic.CheckRelease(ctx, d.Client, d.App); err != nil {
 		return err
 	}
 	for began := time.Now(); ; {
@@ -136,11 +136,11 @@ func (d *Deployer) Prepare(ctx context.Context) error {
 // startWith makes the process use a verdict's manifest.
 func (d *Deployer) startWith(ctx context.Context, v verdict) error {
 	d.checker.atStart = v
-	d.topics.UseRebuilds(v.manifest.Rebuilds())
-	d.topics.UseDeployment(v.deployment)
-	d.program = programID(d.topics.Plan(), d.app)
+	d.Topics.UseRebuilds(v.manifest.Rebuilds())
+	d.Topics.UseDeployment(v.deployment)
+	d.program = programID(d.Topics.Plan(), d.App)
 	d.result.setDeployment(*v.deployment)
-	if err := d.ids.LookUpCluster(ctx); err != nil {
+	if err := d.IDs.LookUpCluster(ctx); err != nil {
 		return err
 	}
 	return d.lookUpAll(ctx)
@@ -148,9 +148,9 @@ func (d *Deployer) startWith(ctx context.Context, v verdict) error {
 
 func (d *Deployer) logDifferences(differences []deploy.Difference) {
 	for _, diff := range differences {
-		log := d.log.Info()
+		log := d.Log.Info()
 		if diff.Class == deploy.Orphaned {
-			log = d.log.Warn()
+			log = d.Log.Warn()
 		}
 		if len(diff.Topics) > 0 {
 			log.Strs("topics", diff.Topics)
@@ -202,7 +202,7 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 	d.hasRun = d.hasRun || hasTasks
 	d.result.settled.Store(&v.manifest.Ledger)
 	if isFirst {
-		d.client.Outlast() // the addresses have proved valid, so wait out any later outage
+		d.Client.Outlast() // the addresses have proved valid, so wait out any later outage
 		close(d.result.ready)
 		go d.checker.verifier.release() // a preview may still be reading
 	}
@@ -212,7 +212,7 @@ func (d *Deployer) Settle(ctx context.Context, hasTasks, wasAway bool) (err erro
 // settleTopics creates and checks the app's topics during the first call to Settle.
 func (d *Deployer) settleTopics(ctx context.Context) (err error) {
 	// If two apps record their plans at the same moment, only a check afterwards is sure to see the conflict.
-	if err := plantopic.CheckNeighbours(ctx, d.client, d.topics.Manifest()); err != nil {
+	if err := plantopic.CheckNeighbours(ctx, d.Client, d.Topics.Manifest()); err != nil {
 		return err
 	}
 	d.result.beginnings, err = d.settleBeginnings(ctx)
@@ -235,7 +235,7 @@ func (d *Deployer) settleTopics(ctx context.Context) (err error) {
 
 // lookUpAll looks up the IDs of all the app's topics.
 func (d *Deployer) lookUpAll(ctx context.Context) error {
-	ids, err := d.ids.LookUp(ctx, append(d.topics.Names(), plan.ManifestTopicName(d.app))...)
+	ids, err := d.IDs.LookUp(ctx, append(d.Topics.Names(), plan.ManifestTopicName(d.App))...)
 	d.foundIDs(ids)
 	return err
 }

@@ -13,12 +13,11 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
-	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
-// Config describes the program that is starting.
+// Config describes the program that is starting. It never changes.
 type Config struct {
 	App      string
 	Client   *client.Client
@@ -40,20 +39,4 @@ type Config struct {
 	AcceptLostRecords  bool
 	AcceptDuplicatesIn []string
 	Rescale            int32
-}
-
-// env holds a Config, with short names for the fields that most checks use. It never changes.
-type env struct {
-	cfg    Config
-	app    string
-	client *client.Client
-	log    zerolog.Logger
-	topics *topics.Set
-	ids    *topics.IDs
-	// lifecycle holds the app's record.
-	lifecycle *plantopic.Log
-}
-
-func newEnv(cfg Config) *env {
-	return &env{cfg: cfg, app: cfg.App, client: cfg.Client, log: cfg.Log, topics: cfg.Topics, ids: cfg.IDs, lifecycle: plantopic.NewLog(cfg.Client, cfg.App)}
 }

@@ -28,7 +28,7 @@ const (
 // It ignores the input that is written after its first look. Otherwise a producer that is always an hour late would keep
 // moving the targets. That producer's records would be out of order without a deploy too.
 type Cut struct {
-	*env
+	*Config
 	chooser *cut.Chooser
 	// rebuild is the rebuild's app ID, or "" if this process doesn't run it.
 	rebuild string
@@ -38,11 +38,11 @@ type Cut struct {
 
 // NewCut returns nil unless the deploy rebuilds a store that depends on the order of several partitions. Call it after Prepare.
 func (c *Checker) NewCut() *Cut {
-	chooser := cut.NewChooser(c.atStart.compared.Running, c.PendingRebuild(), c.topics.Plan())
+	chooser := cut.NewChooser(c.atStart.compared.Running, c.PendingRebuild(), c.Topics.Plan())
 	if chooser == nil {
 		return nil
 	}
-	return &Cut{env: c.env, chooser: chooser, rebuild: plan.RebuildApp(c.app, c.PendingRebuild().ID)}
+	return &Cut{Config: c.Config, chooser: chooser, rebuild: plan.RebuildApp(c.App, c.PendingRebuild().ID)}
 }
 
 // IsRequired reports whether the deploy can be refused if the previous version misses its targets.
@@ -59,7 +59,7 @@ func (c *Cut) Choose(ctx context.Context) (plan.Offsets, error) {
 
 // Remaining returns how many offsets the previous version has yet to process in order to reach some targets.
 func (c *Cut) Remaining(ctx context.Context, targets plan.Offsets) (int64, error) {
-	commits, err := plantopic.ReadCommits(ctx, c.client, c.app, false)
+	commits, err := plantopic.ReadCommits(ctx, c.Client, c.App, false)
 	return cut.Remaining(targets, commits), err
 }
 
@@ -71,7 +71,7 @@ func (c *Cut) Verify(ctx context.Context) (missed plan.Offsets, err error) {
 		return nil, refusal(found)
 	}
 	for _, d := range found {
-		c.log.Warn().Str("operator", d.Operator).Msg(d.What + ": " + d.Do)
+		c.Log.Warn().Str("operator", d.Operator).Msg(d.What + ": " + d.Do)
 	}
 	if err != nil || !c.chooser.HasLookups() {
 		return nil, err
@@ -81,14 +81,14 @@ func (c *Cut) Verify(ctx context.Context) (missed plan.Offsets, err error) {
 
 // compareCut predicts the result of [Cut.Verify], if the previous version has no process that could advance to targets.
 func (c *Checker) compareCut(ctx context.Context, compared *deploy.Comparison) error {
-	chooser := cut.NewChooser(compared.Running, compared.Rebuild, c.topics.Plan())
+	chooser := cut.NewChooser(compared.Running, compared.Rebuild, c.Topics.Plan())
 	if chooser == nil {
 		return nil
 	}
-	if serving, err := plantopic.CountServing(ctx, c.client, c.app); err != nil || serving > 0 {
+	if serving, err := plantopic.CountServing(ctx, c.Client, c.App); err != nil || serving > 0 {
 		return err
 	}
-	stopped := &Cut{env: c.env, chooser: chooser}
+	stopped := &Cut{Config: c.Config, chooser: chooser}
 	found, err := stopped.judgeBacklog(ctx, false)
 	compared.Amend(found)
 	return err
@@ -103,7 +103,7 @@ func (c *Cut) judgeBacklog(ctx context.Context, isHeld bool) ([]deploy.Differenc
 	if err != nil {
 		return nil, err
 	}
-	backlog, err := c.chooser.FindBacklog(in, caughtUpWithin+c.cfg.CommitInterval)
+	backlog, err := c.chooser.FindBacklog(in, caughtUpWithin+c.CommitInterval)
 	if err != nil || backlog == nil {
 		return nil, err
 	}
@@ -127,21 +127,21 @@ func (c *Cut) judgeBacklog(ctx context.Context, isHeld bool) ([]deploy.Differenc
 // input reads the offsets. If isHeld is set, it waits for the previous version's last transactions.
 func (c *Cut) input(ctx context.Context, isHeld bool) (in cut.Input, err error) {
 	if c.rebuild != "" { // read first, so that the rebuild isn't ahead
-		in.Rebuilt, err = plantopic.ReadCommits(ctx, c.client, c.rebuild, false)
+		in.Rebuilt, err = plantopic.ReadCommits(ctx, c.Client, c.rebuild, false)
 		if err != nil {
 			return in, err
 		}
 	}
-	in.Served, err = plantopic.ReadCommits(ctx, c.client, c.app, isHeld)
+	in.Served, err = plantopic.ReadCommits(ctx, c.Client, c.App, isHeld)
 	if err != nil {
 		return in, err
 	}
 	if c.ends == nil {
-		c.starts, err = plantopic.ListOffsets(ctx, c.client, c.chooser.Topics(), client.EarliestOffset)
+		c.starts, err = plantopic.ListOffsets(ctx, c.Client, c.chooser.Topics(), client.EarliestOffset)
 		if err != nil {
 			return in, err
 		}
-		c.ends, err = plantopic.ListOffsets(ctx, c.client, c.chooser.Topics(), client.LatestOffset)
+		c.ends, err = plantopic.ListOffsets(ctx, c.Client, c.chooser.Topics(), client.LatestOffset)
 		if err != nil {
 			return in, err
 		}
@@ -160,7 +160,7 @@ func (c *Cut) input(ctx context.Context, isHeld bool) (in cut.Input, err error) 
 
 func (c *Cut) scan(ctx context.Context, s cut.Scan) error {
 	p := client.Partition{Topic: s.Topic, Partition: s.Partition}
-	err := c.client.ReadRange(ctx, p, max(s.From, c.starts.At(s.Topic, s.Partition)), s.Until, true, func(r *plan.Record) error {
+	err := c.Client.ReadRange(ctx, p, max(s.From, c.starts.At(s.Topic, s.Partition)), s.Until, true, func(r *plan.Record) error {
 		if more, err := s.Visit(r); more || err != nil {
 			return err
 		}

@@ -19,11 +19,11 @@ import (
 func (c *Checker) leaveOutTruncated(ctx context.Context, next *deploy.Succession, commits deploy.Commits) error {
 	var lost map[string][]deploy.Truncation
 	var seeds deploy.Seeds
-	if f := c.cfg.Follower; f != nil {
+	if f := c.Follower; f != nil {
 		lost = f.Rebuild().Truncations()
 		seeds = f.Rebuild().Seeds
 	} else if rewound := commits.RewoundInputs(); len(rewound) > 0 {
-		starts, err := plantopic.ListOffsets(ctx, c.client, rewound, client.EarliestOffset)
+		starts, err := plantopic.ListOffsets(ctx, c.Client, rewound, client.EarliestOffset)
 		if err != nil {
 			return err
 		}
@@ -32,7 +32,7 @@ func (c *Checker) leaveOutTruncated(ctx context.Context, next *deploy.Succession
 	for _, o := range next.LeaveOutTruncated(lost) {
 		if !seeds.Has(o.Store) {
 			until := o.Windows.PartialUntil(next.Manifest().Deployment().Began[o.Store])
-			c.log.Warn().Str("operator", o.Name).Str("until", plan.TimeText(until)).
+			c.Log.Warn().Str("operator", o.Name).Str("until", plan.TimeText(until)).
 				Msg("an input has lost its oldest records, so the windows that begin at or before this time are left out and keep their previous results")
 		}
 	}
@@ -44,13 +44,13 @@ const inputStartInterval = 10 * time.Minute
 
 // FollowRetention keeps [plan.Deployment.InputStart] up to date until ctx ends. Call it after Settle.
 func (d *Deployer) FollowRetention(ctx context.Context) {
-	inputs := d.topics.Manifest().InputsOfClosedWindows()
-	for len(inputs) > 0 && d.cfg.Follower == nil {
+	inputs := d.Topics.Manifest().InputsOfClosedWindows()
+	for len(inputs) > 0 && d.Follower == nil {
 		starts, err := d.inputStarts(ctx, inputs)
 		if err == nil {
 			d.result.inputStarts.Store(starts)
 		} else if ctx.Err() == nil {
-			d.log.Warn().Err(err).Msg("could not find where the inputs begin, so the stores keep their closed windows for now")
+			d.Log.Warn().Err(err).Msg("could not find where the inputs begin, so the stores keep their closed windows for now")
 		}
 		if !pause.For(ctx, inputStartInterval) {
 			return
@@ -60,11 +60,11 @@ func (d *Deployer) FollowRetention(ctx context.Context) {
 
 // inputStarts returns, for each store, an event time before which one of its inputs has lost records.
 func (d *Deployer) inputStarts(ctx context.Context, storesByInput map[string][]string) (map[string]int64, error) {
-	offsets, err := plantopic.ListOffsets(ctx, d.client, slices.Collect(maps.Keys(storesByInput)), client.EarliestOffset)
+	offsets, err := plantopic.ListOffsets(ctx, d.Client, slices.Collect(maps.Keys(storesByInput)), client.EarliestOffset)
 	if err != nil {
 		return nil, err
 	}
-	commits, err := plantopic.ReadCommits(ctx, d.client, d.app, false)
+	commits, err := plantopic.ReadCommits(ctx, d.Client, d.App, false)
 	starts := map[string]int64{}
 	for topic, stores := range storesByInput {
 		for partition, commit := range commits[topic] {

@@ -21,7 +21,7 @@ import (
 
 // verifier collects the facts for [deploy.Rebuild.Verify]. It is safe for concurrent use.
 type verifier struct {
-	*env
+	*Config
 	// summary holds the result of [Checker.RebuildSummary], a []string.
 	summary atomic.Value
 
@@ -38,7 +38,7 @@ func (v *verifier) verify(ctx context.Context, pending *deploy.Rebuild, served d
 		return deploy.Verification{}, err
 	}
 	defer v.reading.Release(1)
-	rebuilt, err := plantopic.ReadCommits(ctx, v.client, plan.RebuildApp(v.app, pending.ID), false)
+	rebuilt, err := plantopic.ReadCommits(ctx, v.Client, plan.RebuildApp(v.App, pending.ID), false)
 	if err != nil {
 		return deploy.Verification{}, err
 	}
@@ -50,7 +50,7 @@ func (v *verifier) verify(ctx context.Context, pending *deploy.Rebuild, served d
 	tables := pending.Tables()
 	for _, t := range tables {
 		if v.samples[t.Store] == nil {
-			v.samples[t.Store] = rowdiff.NewSample(t, v.cfg.SampleBytes/len(tables))
+			v.samples[t.Store] = rowdiff.NewSample(t, v.SampleBytes/len(tables))
 		}
 		for side, commits := range []deploy.Commits{rowdiff.Previous: served, rowdiff.Rebuilt: rebuilt} {
 			if err := v.readNewRows(ctx, t, rowdiff.Side(side), commits); err != nil {
@@ -82,7 +82,7 @@ func (v *verifier) readNewRows(ctx context.Context, t rowdiff.Table, side rowdif
 		return nil
 	}
 	sample := v.samples[t.Store]
-	ends, err := v.ids.ChangelogEnds(ctx, client.PartitionRange(t.Changelogs[side], 0, t.Partitions), commits, true)
+	ends, err := v.IDs.ChangelogEnds(ctx, client.PartitionRange(t.Changelogs[side], 0, t.Partitions), commits, true)
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (v *verifier) readNewRows(ctx context.Context, t rowdiff.Table, side rowdif
 		if len(unread) == 0 {
 			return nil
 		}
-		err = v.client.Read(ctx, cfg, client.ResetEarliest, maps.Clone(unread), func(p client.Partition, records *client.Records) error {
+		err = v.Client.Read(ctx, cfg, client.ResetEarliest, maps.Clone(unread), func(p client.Partition, records *client.Records) error {
 			for i := range records.Records {
 				sample.Add(side, p.Partition, &records.Records[i])
 			}
@@ -152,7 +152,7 @@ func (d *Deployer) adoptRebuild(ctx context.Context, v *verdict, outcome deploy.
 		level = zerolog.WarnLevel
 	}
 	for _, line := range result.Summary {
-		d.log.WithLevel(level).Msg("verified the rebuilt store " + line)
+		d.Log.WithLevel(level).Msg("verified the rebuilt store " + line)
 	}
 	outcome.Findings = result.Findings
 	v.succession.Adopt(outcome)

@@ -14,21 +14,21 @@ import (
 // compareWithoutPlan checks the program against an app that has no recorded plan. The app is new, has been reset, or has lost its
 // plan topic.
 func (c *Checker) compareWithoutPlan(ctx context.Context, v *verdict, at stage) error {
-	mine := c.topics.Manifest()
-	read, _, _ := c.topics.Plan().Topics(c.app)
+	mine := c.Topics.Manifest()
+	read, _, _ := c.Topics.Plan().Topics(c.App)
 	hasRead := slices.ContainsFunc(read, v.commits.HasRead)
-	existing, err := c.client.TopicNames(ctx)
+	existing, err := c.Client.TopicNames(ctx)
 	if err != nil {
 		return err
 	}
-	own := deploy.NewManifest(c.topics.Plan().WithRebuilds(nil), c.app, nil).InternalTopics()
+	own := deploy.NewManifest(c.Topics.Plan().WithRebuilds(nil), c.App, nil).InternalTopics()
 	isPlanLost := slices.ContainsFunc(own, func(topic string) bool { return slices.Contains(existing, topic) })
 
 	// If the app has offsets but none of its stores, as after a reset that had to keep some offsets, the stores have missed records.
 	// That is the same as adding them to a program that had none.
 	var old *deploy.Manifest
 	if hasRead && mine.Durable() && !isPlanLost {
-		old = &deploy.Manifest{App: c.app}
+		old = &deploy.Manifest{App: c.App}
 	}
 	v.compared, err = c.comparePlans(ctx, old, v.manifest, at)
 	if err != nil {
@@ -38,7 +38,7 @@ func (c *Checker) compareWithoutPlan(ctx context.Context, v *verdict, at stage) 
 		v.compared.Refuse(fmt.Sprintf("the plan in topic %s is gone, and %s: "+
 			"restore a savepoint; or, only if the inputs still have all of their records, "+
 			"start over by deleting those of the topics %v that exist and running `leat app reset %s`",
-			plan.ManifestTopicName(c.app), lost, mine.InternalTopics(), c.app))
+			plan.ManifestTopicName(c.App), lost, mine.InternalTopics(), c.App))
 	}
 
 	v.restructures = true
@@ -49,7 +49,7 @@ func (c *Checker) compareWithoutPlan(ctx context.Context, v *verdict, at stage) 
 			return err
 		}
 	}
-	v.previous.RescaledTo = c.cfg.Rescale
+	v.previous.RescaledTo = c.Rescale
 	if v.record.Generation > 0 || v.commits.FollowReset() { // a restore or reset replaced the sink topics on purpose
 		v.previous.Renew(v.manifest.SinkTopics()...)
 	}
@@ -63,7 +63,7 @@ func (c *Checker) firstPredecessor(ctx context.Context, v *verdict) (*deploy.Man
 		return nil, err
 	}
 	predecessor := v.compared.Program.FirstPredecessor(saved)
-	return predecessor, plantopic.ForgetDeleted(ctx, c.client, predecessor)
+	return predecessor, plantopic.ForgetDeleted(ctx, c.Client, predecessor)
 }
 
 // lostWithPlan says what else an app needs that has lost its plan, or returns "". The app reads the topics in read, and those in
