@@ -1,13 +1,12 @@
 package console
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"net/url"
+	"slices"
 	"strconv"
-	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 
@@ -45,26 +44,15 @@ func selectorOf(metric string) string {
 	return "{" + strconv.Quote(metric) + "}"
 }
 
-// resultChart is a line chart of rollup results, which can have any magnitude or sign. Scale holds the top, middle
-// and bottom axis labels.
-type resultChart struct {
-	Line, From, To, Last string
-	Scale                [3]string
-}
-
-// Chart plots a series on a scale that includes zero. If there are no points, Line is empty.
-func (resultsData) Chart(points []rollupinfo.ResultPoint) (c resultChart) {
+// Chart plots a series of results, which can have any magnitude or sign, on a scale that includes zero. The summary is the
+// last value.
+func (resultsData) Chart(points []point) chart {
 	points = points[max(0, len(points)-rollupinfo.ShownPoints):]
 	if len(points) == 0 {
-		return c
+		return chart{}
 	}
-	first := points[0]
-	last := points[len(points)-1]
-	low := 0.0
-	high := 0.0
-	for _, p := range points {
-		low, high = min(low, p.Value), max(high, p.Value)
-	}
+	low := min(0, slices.MinFunc(points, func(a, b point) int { return cmp.Compare(a.Value, b.Value) }).Value)
+	high := highestOf(points)
 	step := 1.0
 	if half := high/2 - low/2; half > 1e-300 {
 		step = math.Pow(10, math.Floor(math.Log10(half)))
@@ -72,19 +60,10 @@ func (resultsData) Chart(points []rollupinfo.ResultPoint) (c resultChart) {
 	// Work in units of step to avoid overflow.
 	bottom := math.Floor(low / step)
 	height := 2 * max(1, math.Ceil((high/step-bottom)/2))
-	var line strings.Builder
-	for _, p := range points {
-		fmt.Fprintf(&line, "%.2f,%.1f ", 100*float64(p.Time-first.Time)/float64(max(1, last.Time-first.Time)), 100-100*(p.Value/step-bottom)/height)
-	}
-	if len(points) == 1 {
-		fmt.Fprintf(&line, "100,%.1f", 100-100*(last.Value/step-bottom)/height)
-	}
-	layout := time.TimeOnly
-	if last.Time-first.Time >= 12*time.Hour.Milliseconds() {
-		layout = "Jan 2 15:04"
-	}
-	return resultChart{line.String(), time.UnixMilli(first.Time).UTC().Format(layout), time.UnixMilli(last.Time).UTC().Format(layout), valueText(last.Value),
-		[3]string{valueText((bottom + height) * step), valueText((bottom + height/2) * step), valueText(bottom * step)}}
+	c := plot(points, func(value float64) float64 { return (value/step - bottom) / height })
+	c.Scale = [3]string{valueText((bottom + height) * step), valueText((bottom + height/2) * step), valueText(bottom * step)}
+	c.Summary = valueText(points[len(points)-1].Value)
+	return c
 }
 
 // valueText formats a value, as in "-1,204" or "0.00125".

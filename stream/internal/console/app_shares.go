@@ -52,7 +52,7 @@ func extendShares(before map[string]shareHistory, at int64, counts map[string]pl
 		h, hasBase := before[name]
 		added := count.Minus(h.counted)
 		if hasBase && added.All > 0 && added.Good >= 0 { // skip the point if the totals shrank because a process left
-			h.points = extend(h.points, point{at, 100 * float64(added.Good) / float64(added.All)})
+			h.points = extend(h.points, point{Time: at, Value: 100 * float64(added.Good) / float64(added.All)})
 		}
 		h.counted = count
 		after[name] = h

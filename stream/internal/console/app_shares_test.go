@@ -14,7 +14,7 @@ func TestMatchRateCoversTheRecordsBetweenTwoPoints(t *testing.T) {
 		g := &status.Graph{Operators: []status.Operator{{Name: "join", Joins: true, Out: totals.out, Unmatched: totals.unmatched}}}
 		shares = extendShares(shares, int64(at), shareCounts(g))
 	}
-	if got, want := shares["join"].points, []point{{1, 50}, {4, 0}}; !slices.Equal(got, want) {
+	if got, want := shares["join"].points, []point{{Time: 1, Value: 50}, {Time: 4, Value: 0}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

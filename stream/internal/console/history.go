@@ -66,13 +66,13 @@ func (h *history) add(s *snapshot) {
 	defer h.mu.Unlock()
 	at := s.at.UnixMilli()
 	if s.written != nil {
-		h.written = extend(h.written, point{at, *s.written})
-		h.consumed = extend(h.consumed, point{at, *s.consumed})
+		h.written = extend(h.written, point{Time: at, Value: *s.written})
+		h.consumed = extend(h.consumed, point{Time: at, Value: *s.consumed})
 	}
 	lag := make(map[string][]point, len(s.groups))
 	for _, g := range s.groups {
 		if g.Lag != nil {
-			lag[g.Name] = extend(h.lag[g.Name], point{at, float64(*g.Lag)})
+			lag[g.Name] = extend(h.lag[g.Name], point{Time: at, Value: float64(*g.Lag)})
 		}
 	}
 	h.lag = lag
@@ -92,13 +92,13 @@ func (h *history) addApp(now time.Time, row appRow) appHistory {
 		a.Watermark = nil
 	}
 	if row.In != nil {
-		a.Input = extend(a.Input, point{at, *row.In})
+		a.Input = extend(a.Input, point{Time: at, Value: *row.In})
 	}
 	if row.Lag != nil {
-		a.Backlog = extend(a.Backlog, point{at, float64(*row.Lag)})
+		a.Backlog = extend(a.Backlog, point{Time: at, Value: float64(*row.Lag)})
 	}
 	if row.WatermarkAge != nil {
-		a.Watermark = extend(a.Watermark, point{at, float64(*row.WatermarkAge)})
+		a.Watermark = extend(a.Watermark, point{Time: at, Value: float64(*row.WatermarkAge)})
 	}
 	if len(row.counts) > 0 || row.Access == seeTasks { // a restarting app reports no counts, which must not erase its history
 		a.shares = extendShares(a.shares, at, row.counts)

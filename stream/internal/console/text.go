@@ -5,6 +5,7 @@ import (
 	"html/template"
 	"math"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -47,16 +48,19 @@ func rate(n any) string {
 	})
 }
 
+// durationUnits lists the units for durations, from the shortest to the longest.
+var durationUnits = []struct {
+	name string
+	ms   float64
+}{{"s", 1e3}, {"min", 6e4}, {"h", 36e5}, {"days", 864e5}}
+
 // duration formats a time.Duration or a number of milliseconds, as in "90 s".
 func duration(ms any) string {
 	if d, ok := ms.(time.Duration); ok {
 		ms = d.Milliseconds()
 	}
 	return numeric(ms, func(n float64) string {
-		for _, unit := range []struct {
-			name string
-			ms   float64
-		}{{"days", 864e5}, {"h", 36e5}, {"min", 6e4}, {"s", 1e3}} {
+		for _, unit := range slices.Backward(durationUnits) {
 			if n >= 2*unit.ms || (n == unit.ms && unit.name != "days") {
 				return number(math.Round(n/unit.ms)) + " " + unit.name
 			}
