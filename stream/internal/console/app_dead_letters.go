@@ -183,11 +183,9 @@ func (s *session) redrive(ctx context.Context, o redrive.Options) (redrive.Repor
 	if err != nil {
 		return redrive.Report{}, err
 	}
-	select {
-	case s.readers <- struct{}{}:
-		defer func() { <-s.readers }()
-		return redrive.Run(ctx, s.client, o)
-	case <-ctx.Done():
-		return redrive.Report{}, ctx.Err()
+	if err := s.readers.Acquire(ctx, 1); err != nil {
+		return redrive.Report{}, err
 	}
+	defer s.readers.Release(1)
+	return redrive.Run(ctx, s.client, o)
 }

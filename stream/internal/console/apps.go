@@ -3,15 +3,14 @@ package console
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/tool/inspect"
-	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -97,41 +96,21 @@ func (a *app) watermarkAge() (age *int64) {
 	return age
 }
 
-// appSurvey caches a session's list of apps, which is loaded in the background.
-type appSurvey struct {
-	mu    sync.Mutex
-	rows  []appRow
-	ended time.Time     // when the last refresh finished; zero while one is running
-	done  chan struct{} // closed when the latest refresh finishes
-}
-
 // apps returns all apps, refreshing the list if it is stale. If ctx is done before the refresh finishes, it returns
 // the previous list.
 func (s *session) apps(ctx context.Context, now *snapshot) []appRow {
-	v := &s.appSurvey
-	v.mu.Lock()
-	if v.done == nil || (!v.ended.IsZero() && time.Since(v.ended) > s.console.refresh/2) {
-		v.done = make(chan struct{})
-		v.ended = time.Time{}
-		go func() {
-			rows := s.surveyApps(now)
-			v.mu.Lock()
-			defer v.mu.Unlock()
-			v.rows = rows
-			v.ended = time.Now()
-			close(v.done)
-		}()
+	_ = background.Await(ctx, func() { // after an error, the refresh continues for later requests
+		_, _ = s.appSurveys.get(s.console.refresh/2, func() (struct{}, error) {
+			s.appRows.Store(new(s.surveyApps(now)))
+			return struct{}{}, nil
+		})
+	})
+	if rows := s.appRows.Load(); rows != nil {
+		return slices.Clone(*rows)
 	}
-	done := v.done
-	v.mu.Unlock()
-	wake.Await(ctx, done)
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	rows := slices.Clone(v.rows)
-	if v.rows == nil { // the list is still loading for the first time
-		for _, g := range now.listedApps() {
-			rows = append(rows, appRow{appHead: appHead{App: g.Name, State: loading, Health: apphealth.Unknown, Access: seeTasks}, Lag: g.Lag})
-		}
+	var rows []appRow
+	for _, g := range now.listedApps() {
+		rows = append(rows, appRow{appHead: appHead{App: g.Name, State: loading, Health: apphealth.Unknown, Access: seeTasks}, Lag: g.Lag})
 	}
 	return rows
 }

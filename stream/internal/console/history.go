@@ -103,9 +103,6 @@ func (h *history) addApp(now time.Time, row appRow) appHistory {
 	if len(row.counts) > 0 || row.Access == seeTasks { // a restarting app reports no counts, which must not erase its history
 		a.shares = extendShares(a.shares, at, row.counts)
 	}
-	if h.apps == nil {
-		h.apps = map[string]appHistory{}
-	}
 	h.apps[row.App] = a
 	return appHistory{Input: append([]point{}, a.Input...), Backlog: append([]point{}, a.Backlog...), Watermark: append([]point{}, a.Watermark...)}
 }

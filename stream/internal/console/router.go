@@ -76,13 +76,11 @@ func (m router) handle(pattern string, serve func(http.ResponseWriter, *request)
 // transfer registers a handler for a form or download. A session may run at most maxTransfers of these at a time.
 func (m router) transfer(pattern string, serve func(http.ResponseWriter, *request) error) {
 	m.handle(pattern, func(w http.ResponseWriter, r *request) error {
-		select {
-		case r.transfers <- struct{}{}:
-			defer func() { <-r.transfers }()
-			return serve(w, r)
-		default:
+		if !r.transfers.TryAcquire(1) {
 			return statusError{http.StatusTooManyRequests, "you have too many downloads and changes in progress: wait for one to finish"}
 		}
+		defer r.transfers.Release(1)
+		return serve(w, r)
 	})
 }
 

@@ -205,16 +205,14 @@ func (s *selection) read(ctx context.Context, partition int32, from, to int64, s
 // peek fetches records, limiting the number of concurrent fetches per session. Every record that the console shows,
 // searches or downloads passes through peek, so secrets are redacted here.
 func (s *session) peek(ctx context.Context, p client.Peek, each func(*record.Record) bool) (int64, error) {
-	select {
-	case s.readers <- struct{}{}:
-		defer func() { <-s.readers }()
-		return s.client.Peek(ctx, p, func(r *record.Record) bool {
-			if slices.ContainsFunc(r.Headers, func(h record.Header) bool { return h.Key == entityinfo.HeaderSecret }) {
-				r.Value = []byte("(a secret, which the console does not show)")
-			}
-			return each(r)
-		})
-	case <-ctx.Done():
-		return p.From, ctx.Err()
+	if err := s.readers.Acquire(ctx, 1); err != nil {
+		return p.From, err
 	}
+	defer s.readers.Release(1)
+	return s.client.Peek(ctx, p, func(r *record.Record) bool {
+		if slices.ContainsFunc(r.Headers, func(h record.Header) bool { return h.Key == entityinfo.HeaderSecret }) {
+			r.Value = []byte("(a secret, which the console does not show)")
+		}
+		return each(r)
+	})
 }

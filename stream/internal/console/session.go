@@ -5,9 +5,11 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
@@ -35,9 +37,9 @@ type session struct {
 	ctx     context.Context // ends with the session
 	end     context.CancelFunc
 	// readers limits the fetches in progress, each of which can hold a large batch.
-	readers chan struct{}
-	// transfers is a semaphore for form submissions and downloads.
-	transfers chan struct{}
+	readers *semaphore.Weighted
+	// transfers limits the form submissions and downloads.
+	transfers *semaphore.Weighted
 
 	rollCalls cached[struct{}]
 	snapshots cached[*snapshot]
@@ -46,8 +48,9 @@ type session struct {
 	// isPlan caches, by topic ID, whether a topic is an app's plan topic. It is accessed only while loading a snapshot.
 	isPlan map[[16]byte]bool
 
-	appSurvey appSurvey
-
+	// appSurveys limits how often appRows is refreshed. appRows is nil until the first survey has ended.
+	appSurveys cached[struct{}]
+	appRows    atomic.Pointer[[]appRow]
 	// Guarded by Console.mu.
 	requests int
 	left     time.Time // when the last request ended
@@ -78,7 +81,8 @@ func (c *Console) enter(r *http.Request) (*session, error) {
 		if err != nil {
 			return nil, err
 		}
-		s = &session{Visitor: visitor, console: c, client: cl, readers: make(chan struct{}, 2), transfers: make(chan struct{}, maxTransfers)}
+		s = &session{Visitor: visitor, console: c, client: cl, readers: semaphore.NewWeighted(2), transfers: semaphore.NewWeighted(maxTransfers)}
+		s.history.apps = map[string]appHistory{}
 		s.ctx, s.end = context.WithCancel(c.ctx)
 		c.sessions[key] = s
 		c.running.Go(s.run)
