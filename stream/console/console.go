@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -79,11 +80,11 @@ func New(p *topology.Plan, cfg stream.Config, options Options) (*Console, error)
 		visitor = func(r *http.Request) console.Visitor { return console.Visitor{User: options.User(r), Cluster: cluster} }
 	}
 	physical := plan.Open(p).For(cfg.AppID)
+	program := deploy.NewManifest(physical, cfg.AppID, nil)
 	pages, err := console.New(console.Config{
 		Visitor: visitor, Prefix: strings.TrimSuffix(options.Prefix, "/"), Secret: sharedSecret(cfg.Query.Token),
 		ExcludeTopics: options.ExcludeTopics, Apps: query.Port(cfg.Query).Credentials(), Logger: cfg.Logger,
-		Schemas: physical.SchemaConverter(cfg.SchemaRegistry), RollupApp: rollupApp(physical, cfg.AppID),
-		Program: deploy.NewManifest(physical, cfg.AppID, nil),
+		Schemas: physical.SchemaConverter(cfg.SchemaRegistry), RollupApp: rollupApp(program), Program: program,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("console: %w", err)
@@ -124,14 +125,10 @@ func sharedSecret(queryToken string) string {
 	return string(mac.Sum(nil))
 }
 
-// rollupApp returns app if it rolls up metrics, or "".
-func rollupApp(p *plan.Physical, app string) string {
-	for _, s := range p.SubTopologies {
-		for _, o := range s.Operators {
-			if o.Holds == prop.HoldsSamples {
-				return app
-			}
-		}
+// rollupApp returns the program's app if it rolls up metrics, or "".
+func rollupApp(program *deploy.Manifest) string {
+	if slices.ContainsFunc(program.Operators, func(o deploy.ManifestOperator) bool { return o.Holds == prop.HoldsSamples }) {
+		return program.App
 	}
 	return ""
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
@@ -113,7 +114,7 @@ func (d topologyData) connect(arrows []arrow, rates map[[2]string]float64, parts
 		a := arrow{Rate: shortRate(perSecond + back), Up: both, Topic: true, Link: link("apps", d.App, "entities", cmp.Or(parts[to], from))}
 		a.From = from
 		a.To = to
-		if reaches(below, to, from, map[string]bool{}) {
+		if slices.Contains(walk.From([]string{to}, func(name string) []string { return below[name] }), from) {
 			a.From = to
 			a.To = from
 			a.Up = true
@@ -123,12 +124,4 @@ func (d topologyData) connect(arrows []arrow, rates map[[2]string]float64, parts
 		below[a.From] = append(below[a.From], a.To)
 	}
 	return arrows
-}
-
-func reaches(below map[string][]string, from, to string, seen map[string]bool) bool {
-	if seen[from] {
-		return false
-	}
-	seen[from] = true
-	return from == to || slices.ContainsFunc(below[from], func(next string) bool { return reaches(below, next, to, seen) })
 }

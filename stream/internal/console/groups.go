@@ -67,15 +67,11 @@ func (o offsetRow) Next() string {
 	return fmt.Sprintf("%s?partition=%d&order=oldest&from=%d", link("topics", o.Topic), o.Partition, orZero(o.Committed))
 }
 
-func groupPage(ctx context.Context, r *request) (any, error) {
+func groupPage(ctx context.Context, r *request, s *snapshot) (any, error) {
 	g, err := apphealth.DescribeGroup(ctx, r.client, r.name("group"))
 	if client.IsOutage(err) {
 		return nil, fmt.Errorf("the group's members and offsets are unknown, because its coordinator is unavailable. The overview shows what is wrong: %w", err)
 	}
-	if err != nil {
-		return nil, err
-	}
-	s, err := r.snapshot()
 	if err != nil {
 		return nil, err
 	}

@@ -39,7 +39,7 @@ func (c *Console) routes() *http.ServeMux {
 	m.transfer("GET /api/topics/{topic}/download", download)
 
 	m.page("/groups", "groups", ofCluster.show(groupsPage))
-	m.page("/groups/{group}", "group", groupPage)
+	m.page("/groups/{group}", "group", ofCluster.show(groupPage))
 	m.page("/groups/{group}/reset", "reset", resetPage)
 	m.change("/groups/{group}/reset", reset)
 

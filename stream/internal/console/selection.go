@@ -45,32 +45,24 @@ func (r *request) selection(ctx context.Context, t *client.Topic) (_ *selection,
 		return nil, invalid("%v", err)
 	}
 	s.searches = s.key != "" || r.FormValue("filter") != ""
-	only := int32(-1)
+	partitions := t.All()
 	if text := r.FormValue("partition"); text != "" {
-		if only, err = parsePartition(t, text); err != nil {
+		only, err := parsePartition(t, text)
+		if err != nil {
 			return nil, err
 		}
+		partitions = partitions[only : only+1]
 	}
-	var led []client.Partition
-	for p, state := range partitionsOf(t) {
-		if only >= 0 && p.Partition != only {
-			continue
-		}
-		s.lanes = append(s.lanes, &lane{partition: p})
-		if r.client.Reachable(state.Leader) {
-			led = append(led, p)
-		}
-	}
+	led := slices.DeleteFunc(slices.Clone(partitions), func(p client.Partition) bool { return !r.client.Reachable(t.Partitions[p.Partition].Leader) })
 	starts, ends, err := inspect.KnownBounds(ctx, r.client, led, true)
 	if err != nil {
 		return nil, err
 	}
-	for _, l := range s.lanes {
-		if _, known := ends[l.partition]; !known {
-			s.skipped.add(fmt.Sprintf("partition %s has no leader that answers", l.partition))
+	for _, p := range partitions {
+		if _, known := ends[p]; !known {
+			s.skipped.add(fmt.Sprintf("partition %s has no leader that answers", p))
 		}
-		l.from = starts[l.partition]
-		l.to = max(starts[l.partition], ends[l.partition])
+		s.lanes = append(s.lanes, &lane{partition: p, from: starts[p], to: max(starts[p], ends[p])})
 	}
 	if r.FormValue("order") == "live" {
 		return s, nil

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -127,16 +126,6 @@ func (s *session) survey() (*snapshot, error) {
 	return now, nil
 }
 
-func partitionsOf(t *client.Topic) iter.Seq2[client.Partition, client.PartitionState] {
-	return func(yield func(client.Partition, client.PartitionState) bool) {
-		for i, state := range t.Partitions {
-			if !yield(client.Partition{Topic: t.Name, Partition: int32(i)}, state) {
-				return
-			}
-		}
-	}
-}
-
 func (s *snapshot) loadGroups(ctx context.Context, c *client.Client) (err error) {
 	groups, listErr := c.Groups(ctx)
 	var names []string
@@ -196,10 +185,10 @@ func (s *snapshot) summarize() {
 		if t.Internal {
 			continue
 		}
-		for p, state := range partitionsOf(t) {
+		for _, p := range t.All() {
 			written := s.writeRate(p)
 			inspect.Add(&s.written, written)
-			byLeader[state.Leader] += orZero(written)
+			byLeader[t.Partitions[p.Partition].Leader] += orZero(written)
 		}
 	}
 	for i := range s.brokers {

@@ -14,7 +14,8 @@ import (
 
 func (s *snapshot) topicRow(t *client.Topic) inspect.TopicRow {
 	row := inspect.NewTopicRow(t, s.sizes)
-	for p, state := range partitionsOf(t) {
+	for i, p := range t.All() {
+		state := t.Partitions[i]
 		inspect.Add(&row.Rate, s.writeRate(p))
 		if state.Leader < 0 || slices.Contains(s.absent, state.Leader) {
 			row.Offline++
@@ -88,7 +89,8 @@ func partitionsPage(ctx context.Context, r *request, t *client.Topic) (any, erro
 	}
 	starts, ends, err := inspect.KnownBounds(ctx, r.client, inspect.Available(r.client, t), false)
 	d := partitionsData{TopicRow: s.topicRow(t), Groups: []string{}}
-	for p, state := range partitionsOf(t) {
+	for i, p := range t.All() {
+		state := t.Partitions[i]
 		d.Partitions = append(d.Partitions, partitionRow{p.Partition, state.Leader, state.Replicas, inspect.OutOfSync(state),
 			lookUp(starts, p), lookUp(ends, p), lookUp(s.sizes, p), s.writeRate(p)})
 	}
