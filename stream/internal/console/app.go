@@ -70,8 +70,6 @@ type app struct {
 	lag        *int64
 	facts      *apphealth.Facts
 	assessment apphealth.Assessment
-	processes  []processRow // those that serve the app
-	others     []processRow // those of other versions
 	rebuilds   []*app
 	graph      status.Graph
 	// plan is the plan reported by a running process. If no process responds, it is the stored plan, or nil.
@@ -86,24 +84,24 @@ type processRow struct {
 	Unreachable   string `json:"unreachable,omitempty"`
 	LastError     string `json:"last_error,omitempty"`
 	LastErrorTime int64  `json:"last_error_ms,omitempty"`
-
-	status *status.Status
 }
 
+// newProcessRow returns the row for a process, whose status must have been redacted.
 func newProcessRow(p apphealth.Process) processRow {
-	row := processRow{Process: p.Process, status: p.Status}
-	if p.Err != nil {
+	row := processRow{Process: p.Process}
+	if p.Status == nil {
 		row.Unreachable = quoted(p.Err.Error())
+		return row
+	}
+	row.State = p.Status.State
+	if p.Status.Paused {
+		row.State = "paused"
+	}
+	row.LastError = p.Status.LastError
+	if row.LastError != "" {
+		row.LastErrorTime = p.Status.LastErrorTime.UnixMilli()
 	}
 	return row
-}
-
-// showLastError copies the error from p.status, which must have been redacted.
-func (p *processRow) showLastError() {
-	p.LastError = p.status.LastError
-	if p.LastError != "" {
-		p.LastErrorTime = p.status.LastErrorTime.UnixMilli()
-	}
 }
 
 // Name returns the process ID for display. Randomly generated IDs are shortened.
@@ -191,10 +189,7 @@ func (s *session) loadApp(ctx context.Context, ports *status.Lease, now *snapsho
 // newApp builds an app from facts, leaving out anything that the visitor may not see. lag is the group's lag, or nil
 // if unknown.
 func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64) (a *app, err error) {
-	a = &app{appHead: appHead{App: facts.App, HasProcesses: len(facts.Processes) > 0}, facts: facts, lag: lag, processes: []processRow{}}
-	for _, p := range facts.Processes {
-		a.processes = append(a.processes, newProcessRow(p))
-	}
+	a = &app{appHead: appHead{App: facts.App, HasProcesses: len(facts.Processes) > 0}, facts: facts, lag: lag}
 	for _, running := range facts.RunningRebuilds() {
 		rebuild, err := s.newApp(ctx, running, nil)
 		if err != nil {
@@ -208,7 +203,7 @@ func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64
 		return nil, err
 	}
 	a.withhold()
-	if err := s.addOthers(ctx, a); err != nil {
+	if err := s.withholdOthers(ctx, a); err != nil {
 		return nil, err
 	}
 	a.graph.Add(topics)
@@ -229,11 +224,11 @@ func (s *session) newApp(ctx context.Context, facts *apphealth.Facts, lag *int64
 // findPlan sets a.plan. It returns a graph of the app's topics, which determine the visitor's access level.
 func (a *app) findPlan() *status.Graph {
 	topics := &status.Graph{}
-	for _, p := range a.answering() {
-		topics.Add(&status.Graph{Topics: p.status.Topics})
-		a.plan = cmp.Or(a.plan, p.status.Plan)
+	for _, p := range a.facts.Answering() {
+		topics.Add(&status.Graph{Topics: p.Status.Topics})
+		a.plan = cmp.Or(a.plan, p.Status.Plan)
 	}
-	if len(a.answering()) == 0 {
+	if len(a.facts.Answering()) == 0 {
 		a.plan = a.facts.Manifest
 		topics = topicsOf(a.plan)
 		if a.facts.PlanErr != nil {
@@ -251,8 +246,8 @@ func (a *app) withhold() {
 	if a.Access == seeRecords {
 		return
 	}
-	for _, p := range a.answering() {
-		withholdStatus(p.status, a.Access)
+	for _, p := range a.facts.Answering() {
+		withholdStatus(p.Status, a.Access)
 	}
 	for i := range a.facts.Stalls {
 		a.facts.Stalls[i].Detail = ""
@@ -276,21 +271,18 @@ func hideName(name *string, access string) {
 	}
 }
 
-// addOthers sets a.others. Another version may use other topics, so its answers need an access check of their own.
-func (s *session) addOthers(ctx context.Context, a *app) error {
+// withholdOthers redacts the answers of other versions. They may use other topics, so they need an access check of their own.
+func (s *session) withholdOthers(ctx context.Context, a *app) error {
 	for _, p := range a.facts.Others {
-		row := newProcessRow(p)
-		if p.Status != nil {
-			access, _, err := s.accessTo(ctx, a.App, p.Status.Topics)
-			if err != nil {
-				return err
-			}
-			withholdStatus(p.Status, access)
-			withholdStatus(p.Status, a.Access)
-			row.showLastError()
+		if p.Status == nil {
+			continue
 		}
-		row.State = string(p.Role)
-		a.others = append(a.others, row)
+		access, _, err := s.accessTo(ctx, a.App, p.Status.Topics)
+		if err != nil {
+			return err
+		}
+		withholdStatus(p.Status, access)
+		withholdStatus(p.Status, a.Access)
 	}
 	return nil
 }
@@ -340,10 +332,6 @@ func partsOf(m *deploy.Manifest) int {
 		edges += max(0, len(o.Inputs)-1) // an operator and its first input count as one element
 	}
 	return edges + len(m.Topics) + len(m.Globals) + len(m.Operators) + len(m.Stores) + len(m.Repartitions) + len(m.RetiredStores) + len(m.RetiredRepartitions)
-}
-
-func (a *app) answering() []processRow {
-	return slices.DeleteFunc(slices.Clone(a.processes), func(p processRow) bool { return p.status == nil })
 }
 
 // topicsOf returns a graph that contains only the topics of plan m. If m is nil, the graph is empty.
@@ -400,27 +388,19 @@ func (a *app) whyHidden() string {
 
 // combine merges the processes' reports into one graph and one total lag.
 func (a *app) combine() {
-	for i := range a.processes {
-		p := &a.processes[i]
-		if p.status == nil {
-			continue
-		}
-		p.State = p.status.State
-		p.showLastError()
-		if p.status.Paused {
-			p.State = "paused"
-		}
+	answering := a.facts.Answering()
+	for _, p := range answering {
 		if plausible(&a.graph) {
-			a.graph.Add(&p.status.Graph)
+			a.graph.Add(&p.Status.Graph)
 		}
 	}
-	if len(a.processes) > 0 && len(a.answering()) == len(a.processes) && a.Access != seeTasks {
+	if a.HasProcesses && len(answering) == len(a.facts.Processes) && a.Access != seeTasks {
 		a.lag = nil // use the processes' lag instead, which is fresher and more complete
 		for _, s := range a.graph.Sources {
 			inspect.Add(&a.lag, &s.Lag)
 		}
-		for _, p := range a.processes {
-			inspect.Add(&a.lag, &p.status.SinkLag)
+		for _, p := range answering {
+			inspect.Add(&a.lag, &p.Status.SinkLag)
 		}
 	}
 	// Access was checked only for Topics. Drop any other dead-letter topic, because a rogue member could name any topic.
@@ -434,8 +414,8 @@ func (a *app) combine() {
 // catchUp returns the combined progress of the processes that are working through a backlog, or nil if none is.
 func (a *app) catchUp() (sum *report.CatchUp) {
 	shrinks := true
-	for _, p := range a.answering() {
-		if r := p.status.CatchUp; r != nil {
+	for _, p := range a.facts.Answering() {
+		if r := p.Status.CatchUp; r != nil {
 			sum = cmp.Or(sum, &report.CatchUp{})
 			shrinks = shrinks && r.SecondsLeft > 0
 			sum.Total += r.Total
@@ -461,7 +441,7 @@ func (a *app) gaps() []problem {
 		problems = append(problems, problem{Severity: info, Title: "The topology is hidden", Action: a.whyHidden()})
 	case a.Access == seeFigures:
 		problems = append(problems, problem{Severity: info, Title: "Records, keys and errors are hidden", Action: a.whyHidden()})
-	case slices.ContainsFunc(a.answering(), func(p processRow) bool { return p.status.Withheld }):
+	case slices.ContainsFunc(a.facts.Answering(), func(p apphealth.Process) bool { return p.Status.Withheld }):
 		problems = append(problems, problem{Severity: info, Title: "The app is withholding records, keys and errors", Action: "Its cluster is secured. Give the app and the console the same `LEAT_QUERY_TOKEN`."})
 	}
 	return problems

@@ -183,7 +183,7 @@ func (a *app) lacks(kind, name string) error {
 	switch {
 	case a.Access == seeTasks:
 		return a.errHidden()
-	case len(a.answering()) == 0:
+	case len(a.facts.Answering()) == 0:
 		return errNoProcess
 	}
 	return notFound("app %q has no %s %q", a.App, kind, name)

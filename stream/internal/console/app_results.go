@@ -22,7 +22,7 @@ type resultsData struct {
 }
 
 func resultsPage(ctx context.Context, r *request, a *app) (any, error) {
-	if len(a.answering()) == 0 {
+	if len(a.facts.Answering()) == 0 {
 		return nil, errNoProcess
 	}
 	d := resultsData{appHead: a.appHead, Problems: a.gaps()}

@@ -33,15 +33,25 @@ func (storeData) Window(r status.Row) string {
 
 func storePage(ctx context.Context, r *request, a *app) (any, error) {
 	name := r.name("store")
-	for _, p := range a.answering() {
-		if s := a.graph.Store(name); s != nil && p.status.Store(name) != nil { // ask just one process, which collects the rows from the others
-			rows, err := r.browse(ctx, p.Process, name)
-			d := storeData{appHead: a.appHead, Store: storeRow{Store: *s}, Rows: rows.Rows[:min(len(rows.Rows), rowsPerPage)], Slices: rows.Slices, Next: rows.Next}
-			d.Mistake, err = r.mistake(err)
-			return d, err
+	s := a.graph.Store(name)
+	p, found := a.processWith(name)
+	if s == nil || !found {
+		return nil, a.lacks("store", name)
+	}
+	rows, err := r.browse(ctx, p, name)
+	d := storeData{appHead: a.appHead, Store: storeRow{Store: *s}, Rows: rows.Rows[:min(len(rows.Rows), rowsPerPage)], Slices: rows.Slices, Next: rows.Next}
+	d.Mistake, err = r.mistake(err)
+	return d, err
+}
+
+// processWith returns a process that knows a store. It is enough to ask one, because it collects the rows from the others.
+func (a *app) processWith(store string) (_ status.Process, found bool) {
+	for _, p := range a.facts.Answering() {
+		if p.Status.Store(store) != nil {
+			return p.Process, true
 		}
 	}
-	return nil, a.lacks("store", name)
+	return status.Process{}, false
 }
 
 func (r *request) browse(ctx context.Context, p status.Process, store string) (rows status.Rows, err error) {

@@ -74,7 +74,7 @@ const shownMetrics = 20
 func askAll[T any](ctx context.Context, r *request, a *app, path string, query url.Values) ([]T, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.console.partTimeout)
 	defer cancel()
-	processes := a.answering()
+	processes := a.facts.Answering()
 	answers := make([]T, len(processes))
 	var asking errgroup.Group
 	asking.SetLimit(askedAtOnce)

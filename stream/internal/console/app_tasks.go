@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
@@ -24,11 +25,18 @@ type taskRow struct {
 }
 
 func tasksPage(ctx context.Context, r *request, a *app) (any, error) {
+	d := tasksData{appHead: a.appHead, Processes: []processRow{}, Problems: a.problemsAt(link("apps", a.App, "tasks"), true)}
 	var rows []taskRow
-	for _, p := range a.processes {
-		for _, t := range p.tasks() {
-			rows = append(rows, taskRow{t, p.ID, p.Name()})
+	for _, p := range a.facts.Members() {
+		process := newProcessRow(p)
+		if p.Role == status.Serving {
+			for _, t := range tasksOf(p) {
+				rows = append(rows, taskRow{t, p.ID, process.Name()})
+			}
+		} else {
+			process.State = string(p.Role)
 		}
+		d.Processes = append(d.Processes, process)
 	}
 	urgency := func(t taskRow) int {
 		return slices.Index([]string{status.TaskCorrecting, status.TaskRestoring, status.TaskFailing}, t.State)
@@ -38,16 +46,15 @@ func tasksPage(ctx context.Context, r *request, a *app) (any, error) {
 		subB, _, _ := strings.Cut(b.ID, "_")
 		return cmp.Or(urgency(b)-urgency(a), len(subA)-len(subB), cmp.Compare(subA, subB), len(a.ID)-len(b.ID), cmp.Compare(a.ID, b.ID), cmp.Compare(a.State, b.State))
 	})
-	d := tasksData{appHead: a.appHead, Processes: append(slices.Clip(a.processes), a.others...), Problems: a.problemsAt(link("apps", a.App, "tasks"), true)}
 	d.Tasks, d.listing = paginate(r, rows)
 	return d, nil
 }
 
-// tasks returns the tasks that the process reports. If the process didn't respond, it falls back to the group
+// tasksOf returns the tasks that a process reports. If the process didn't respond, it falls back to the group
 // assignment.
-func (p processRow) tasks() (tasks []status.Task) {
-	if p.status != nil {
-		return p.status.Tasks
+func tasksOf(p apphealth.Process) (tasks []status.Task) {
+	if p.Status != nil {
+		return p.Status.Tasks
 	}
 	for state, ids := range map[string][]string{"assigned": p.Tasks, status.TaskStandby: p.Standbys} {
 		for _, id := range ids {

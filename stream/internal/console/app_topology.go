@@ -73,7 +73,7 @@ func topologyPage(ctx context.Context, r *request, a *app) (any, error) {
 // fallBackToPlan builds the topology from the stored plan if no process is responding. It does nothing during a
 // rebalance, because the processes will be back shortly.
 func (a *app) fallBackToPlan() {
-	if len(a.answering()) > 0 || a.facts.Rebalancing || !a.plan.IsRecorded() || partsOf(a.plan) > maxGraphParts {
+	if len(a.facts.Answering()) > 0 || a.facts.Rebalancing || !a.plan.IsRecorded() || partsOf(a.plan) > maxGraphParts {
 		return
 	}
 	a.graph = status.GraphOfManifest(a.plan)

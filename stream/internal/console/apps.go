@@ -54,14 +54,14 @@ func (r appRow) WatermarkText() string {
 }
 
 func (a *app) row() appRow {
-	row := appRow{appHead: a.appHead, Processes: len(a.processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), CatchUp: a.catchUp(), Problems: a.listedProblems()}
-	if a.Access != seeTasks && a.facts != nil {
+	row := appRow{appHead: a.appHead, Processes: len(a.facts.Processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), CatchUp: a.catchUp(), Problems: a.listedProblems()}
+	if a.Access != seeTasks {
 		row.Rebuilt = shortFindings(a.facts.Manifest.LastFindings())
 	}
 	for _, rebuild := range a.rebuilds {
 		row.Rebuilds = append(row.Rebuilds, rebuild.asRebuild())
 	}
-	for _, p := range a.processes {
+	for _, p := range a.facts.Processes {
 		row.Tasks += len(p.Tasks)
 	}
 	row.counts = shareCounts(&a.graph)

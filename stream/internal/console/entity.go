@@ -228,12 +228,12 @@ func (r *request) latestEvents(ctx context.Context, a *app, entity string) ([]st
 
 // askEntity sends an entity query to one process, which forwards it to the others as needed.
 func (r *request) askEntity(ctx context.Context, a *app, name string, parameters url.Values) (answer status.EntityKey, err error) {
-	at := slices.IndexFunc(a.processes, func(p processRow) bool { return p.status != nil && p.status.Store(entityinfo.History.Of(name)) != nil })
-	if at < 0 {
+	p, found := a.processWith(entityinfo.History.Of(name))
+	if !found {
 		return answer, errNoProcess
 	}
 	parameters.Set("name", name)
-	err = portError(r.ports.Get(ctx, a.processes[at].Process, status.EntityPath, parameters, &answer))
+	err = portError(r.ports.Get(ctx, p, status.EntityPath, parameters, &answer))
 	answer.Events = answer.Events[:min(len(answer.Events), status.EventsPerPage)]
 	for _, list := range []*status.PendingList{&answer.Timeouts, &answer.Calls, &answer.Parked} {
 		list.First = list.First[:min(len(list.First), status.ListedPending)]

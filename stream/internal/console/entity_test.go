@@ -21,13 +21,14 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
 func TestAnEntityIsOneBox(t *testing.T) {
 	p, err := shopTopology().Build()
 	must(t, err)
-	a := &app{graph: status.NewGraph(plan.Open(p), "shop")}
+	a := &app{facts: &apphealth.Facts{}, graph: status.NewGraph(plan.Open(p), "shop")}
 	a.EntityNames = a.findEntities()
 	a.graph.Operator("seats-commands").Drop(string(plan.DropError), 3)
 	d := topologyData{appRow: a.row(), Operators: a.operators(), Edges: a.graph.Edges, Entities: a.entityRows()}

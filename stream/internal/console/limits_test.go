@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
@@ -129,7 +130,7 @@ func TestPagesReleaseTheMemoryOfResponses(t *testing.T) {
 }
 
 func TestSearchKeepsLittleOfAnApp(t *testing.T) {
-	a := &app{graph: status.Graph{Stores: make([]status.Store, maxGraphParts)}}
+	a := &app{facts: &apphealth.Facts{}, graph: status.Graph{Stores: make([]status.Store, maxGraphParts)}}
 	a.graph.Stores[0].Name = strings.Repeat("x", maxStoreName+1)
 	if parts := a.row().parts; len(parts) != searchedStores || parts[0].Name != "" {
 		t.Errorf("got %d stores, beginning with %+v", len(parts), parts[0])

@@ -141,10 +141,10 @@ func (f *Facts) isAbsent() bool {
 func (f *Facts) hasCrashed() bool { return f.isAbsent() && f.Intent == plantopic.Running }
 
 func (f *Facts) problems(now time.Time) (problems []status.Problem) {
-	for _, answer := range answersOf(f.Members()) {
-		for _, p := range answer.Problems[:min(len(answer.Problems), maxProblems)] {
+	for _, process := range withAnswers(f.Members()) {
+		for _, p := range process.Status.Problems[:min(len(process.Status.Problems), maxProblems)] {
 			// A process that hosts a rebuild also reports the rebuild's problems. Don't list them twice.
-			isAssessedSeparately := slices.ContainsFunc(f.Rebuilds, func(r *Facts) bool { return r.App == p.Rebuild && len(r.answers()) > 0 })
+			isAssessedSeparately := slices.ContainsFunc(f.Rebuilds, func(r *Facts) bool { return r.App == p.Rebuild && len(r.Answering()) > 0 })
 			if !isAssessedSeparately {
 				problems = append(problems, p)
 			}
@@ -207,15 +207,15 @@ func (f *Facts) state(isFailing bool) string {
 		return "stopped"
 	case f.Rebalancing:
 		return "rebalancing"
-	case len(f.answers()) == 0:
+	case len(f.Answering()) == 0:
 		return "unknown"
 	}
-	for _, answer := range f.answers() {
-		if answer.Paused {
+	for _, p := range f.Answering() {
+		if p.Status.Paused {
 			return "paused"
 		}
-		if answer.State != "running" {
-			return fmt.Sprintf("%.20s", answer.State)
+		if p.Status.State != "running" {
+			return fmt.Sprintf("%.20s", p.Status.State)
 		}
 	}
 	return "running"

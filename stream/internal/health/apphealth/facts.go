@@ -47,16 +47,11 @@ type Process struct {
 // Members returns the serving processes, followed by the others.
 func (f *Facts) Members() []Process { return slices.Concat(f.Processes, f.Others) }
 
-// answers returns the answers of the serving processes.
-func (f *Facts) answers() []*status.Status { return answersOf(f.Processes) }
+// Answering returns the serving processes that have a Status.
+func (f *Facts) Answering() []Process { return withAnswers(f.Processes) }
 
-func answersOf(processes []Process) (answers []*status.Status) {
-	for _, p := range processes {
-		if p.Status != nil {
-			answers = append(answers, p.Status)
-		}
-	}
-	return answers
+func withAnswers(processes []Process) []Process {
+	return slices.DeleteFunc(slices.Clone(processes), func(p Process) bool { return p.Status == nil })
 }
 
 // mayBeRunning reports whether the app might have a live process, including one that stalled before joining the group
@@ -74,8 +69,8 @@ func (f *Facts) RunningRebuilds() []*Facts {
 // RebuildProgress returns a rebuild's progress, or nil if no process reports any. Each process measures progress from
 // its own start, so RebuildProgress picks the report with the largest total.
 func (f *Facts) RebuildProgress() (longest *report.Rebuild) {
-	for _, answer := range f.answers() {
-		r := answer.Rebuild
+	for _, p := range f.Answering() {
+		r := p.Status.Rebuild
 		if r != nil && (longest == nil || r.Progress.Total > longest.Progress.Total) {
 			longest = r
 		}

@@ -50,7 +50,7 @@ func (g *Gatherer) Gather(ctx context.Context, app string) *Facts {
 	// Read the group before the plan topic. A process records a clean stop in the plan topic and then leaves the group,
 	// so in the other order a clean stop could look like a crash.
 	f.GroupErr = g.readGroup(ctx, f)
-	hasAnswers := len(f.answers()) > 0
+	hasAnswers := len(f.Answering()) > 0
 	f.PlanErr = g.readPlanTopic(ctx, f, !hasAnswers || len(rebuilds) > 0)
 	if hasAnswers && errors.Is(f.PlanErr, client.ErrNotAuthorized) {
 		f.PlanErr = nil // the processes answered, so we can do without the plan topic
