@@ -32,9 +32,10 @@ const (
 type flow struct {
 	mu        sync.Mutex
 	operators map[operatorID]*operatorFlow
-	asked     time.Time            // last request
-	sampled   map[string]*sampling // by operator
-	shares    map[int]float64      // see SetInputShares
+	rollups   map[rollupID]*rollupinfo.Figures // the latest figures
+	asked     time.Time                        // last request
+	sampled   map[string]*sampling             // by operator
+	shares    map[int]float64                  // see SetInputShares
 	decided   *prometheus.CounterVec
 }
 
@@ -59,8 +60,6 @@ type operatorFlow struct {
 	// hot describes the hot key that was found at hotAt.
 	hot   string
 	hotAt time.Time
-	// rollups has the latest figures of a metrics rollup, by the partition of the task.
-	rollups map[int32]*rollupinfo.Figures
 	// decisions counts messages if the operator is an event-sourced entity.
 	decisions map[entityinfo.Decision]*decisionFlow
 }
@@ -110,11 +109,11 @@ func (f *flow) collect(now time.Time, task plan.TaskID, operators plan.Observabl
 	operators.Operators(func(figures plan.OperatorFigures) {
 		id := operatorID{sub, figures.Operator}
 		if f.operators[id] == nil {
-			f.operators[id] = &operatorFlow{keys: map[string]float64{}, rollups: map[int32]*rollupinfo.Figures{}, decisions: map[entityinfo.Decision]*decisionFlow{}}
+			f.operators[id] = &operatorFlow{keys: map[string]float64{}, decisions: map[entityinfo.Decision]*decisionFlow{}}
 		}
 		o := f.operators[id]
 		if figures.Rollup != nil {
-			o.rollups[task.Partition] = figures.Rollup
+			f.rollups[rollupID{id.name, task}] = figures.Rollup
 		}
 		f.addDecisions(now, id.name, o, figures.Decisions)
 		o.add(now, figures)
@@ -152,11 +151,7 @@ func (f *flow) takeInputs() map[string]uint64 {
 func (f *flow) forget(task plan.TaskID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for id, o := range f.operators {
-		if id.sub == task.SubTopology {
-			delete(o.rollups, task.Partition)
-		}
-	}
+	maps.DeleteFunc(f.rollups, func(id rollupID, _ *rollupinfo.Figures) bool { return id.task == task })
 }
 
 func (o *operatorFlow) add(now time.Time, figures plan.OperatorFigures) {
@@ -212,9 +207,9 @@ func (f *flow) addTo(now time.Time, g *status.Graph) {
 			}
 		}
 		g.Operator(id.name).Add(part)
-		for _, figures := range o.rollups {
-			g.Operator(id.name).Add(status.Operator{Rollup: figures})
-		}
+	}
+	for id, figures := range f.rollups {
+		g.Operator(id.operator).Add(status.Operator{Rollup: figures})
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/report"
@@ -68,7 +69,7 @@ type Monitor struct {
 	restores   map[plan.TaskID]map[string]report.RestoreProgress
 	failures   map[plan.TaskID]*report.FailureHealth // of tasks that will try again
 	lastError  *report.HealthError
-	noted      map[string]*noted           // rate limits for log lines; see Seldom
+	noted      map[string]noted            // rate limits for log lines; see Seldom
 	reported   map[string][]status.Problem // see SetProblems
 	workerOf   map[plan.TaskID]int
 	checks     []func() []status.Problem // see AddCheck
@@ -87,13 +88,13 @@ type Monitor struct {
 // New returns a monitor and registers its metrics.
 func New(cfg Config) (*Monitor, error) {
 	m := &Monitor{
-		Log: cfg.Log, cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]*noted),
+		Log: cfg.Log, cfg: cfg, fatal: make(chan error, 1), noted: make(map[string]noted),
 		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreProgress),
 		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident), drops: make(map[dropKey]uint64)},
 		workerOf: map[plan.TaskID]int{},
 		reported: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition), misplaced: make(map[string]record.Partitioner),
 		steady: steady{lasts: lasts(symptom.DefaultPatience), last: make(map[incidentKey]lastSeen)},
-		flow:   flow{operators: make(map[operatorID]*operatorFlow), sampled: make(map[string]*sampling)},
+		flow:   flow{operators: make(map[operatorID]*operatorFlow), rollups: make(map[rollupID]*rollupinfo.Figures), sampled: make(map[string]*sampling)},
 	}
 	var err error
 	m.Metrics, err = newMetrics(cfg.Metrics, cfg.App, m.Health, &m.flow)
@@ -173,20 +174,16 @@ type noted struct {
 func (m *Monitor) Seldom(what string, tell func(times int)) {
 	m.mu.Lock()
 	n := m.noted[what]
-	if n == nil {
-		n = &noted{}
-		m.noted[what] = n
-	}
 	n.times++
+	m.noted[what] = n
 	now := time.Now()
 	due := now.Sub(n.at) >= 10*time.Second
-	times := n.times
 	if due {
-		*n = noted{at: now}
+		m.noted[what] = noted{at: now}
 	}
 	m.mu.Unlock()
 	if due {
-		tell(times)
+		tell(n.times)
 	}
 }
 

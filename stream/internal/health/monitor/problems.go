@@ -379,7 +379,7 @@ func (m *Monitor) problems(now time.Time, h *report.Health) []status.Problem {
 		return slices.ContainsFunc(reported, incidentKey{p.Kind, p.Subject}.matches)
 	})
 	recent = append(recent, crashes.problems(now)...)
-	present := status.Explain(slices.Concat(symptoms, standstills(h), reported, recent, m.flow.hotKeys(now), m.flow.rollupProblems()))
+	present := status.Explain(slices.Concat(symptoms, standstills(h), reported, recent, m.flow.hotKeys(now), m.rollupProblems()))
 	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.IsSilenced)))
 	if m.isRebuild() {
 		status.AdviseForRebuild(problems)

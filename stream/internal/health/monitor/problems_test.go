@@ -225,7 +225,7 @@ func TestCatchUpLogsItsProgress(t *testing.T) {
 
 func TestRuleIsStuckOnlyIfItClosesNoWindows(t *testing.T) {
 	figures := &rollupinfo.Figures{Rules: []rollupinfo.RuleFigures{{Name: "all", Every: 60_000}}}
-	f := &flow{operators: map[operatorID]*operatorFlow{{}: {rollups: map[int32]*rollupinfo.Figures{0: figures}}}}
+	f := &flow{rollups: map[rollupID]*rollupinfo.Figures{{}: figures}}
 	var progress ruleProgress
 	for minute := range int64(30) {
 		figures.Rules[0].Closed = 60_000 * min(minute, 20) // years behind the clock

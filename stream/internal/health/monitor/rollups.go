@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -12,26 +13,29 @@ import (
 	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
+// rollupID identifies a metrics rollup in one task.
+type rollupID struct {
+	operator string
+	task     plan.TaskID
+}
+
 // Rollups returns each rollup operator's latest figures, one entry per task in partition order.
 func (m *Monitor) Rollups() map[string][]*rollupinfo.Figures {
 	m.flow.mu.Lock()
 	defer m.flow.mu.Unlock()
 	all := map[string][]*rollupinfo.Figures{}
-	for id, o := range m.flow.operators {
-		for _, partition := range slices.Sorted(maps.Keys(o.rollups)) {
-			all[id.name] = append(all[id.name], o.rollups[partition])
-		}
+	byPartition := func(a, b rollupID) int { return cmp.Compare(a.task.Partition, b.task.Partition) }
+	for _, id := range slices.SortedFunc(maps.Keys(m.flow.rollups), byPartition) {
+		all[id.operator] = append(all[id.operator], m.flow.rollups[id])
 	}
 	return all
 }
 
 // rollupProblems reports metrics rollups that are held back by a lagging sender, and rules that look misconfigured.
-func (f *flow) rollupProblems() (problems []status.Problem) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for id, o := range f.operators {
+func (m *Monitor) rollupProblems() (problems []status.Problem) {
+	for operator, tasks := range m.Rollups() {
 		var delayed rollupinfo.Figures
-		for _, figures := range o.rollups {
+		for _, figures := range tasks {
 			if figures.Delayed {
 				delayed.Add(figures)
 			}
@@ -44,7 +48,7 @@ func (f *flow) rollupProblems() (problems []status.Problem) {
 			}
 		}
 		if delayed.Delayed {
-			problems = append(problems, status.Problem{Kind: status.DelayedRollup, Subject: id.name, Detail: delayed.Wait()})
+			problems = append(problems, status.Problem{Kind: status.DelayedRollup, Subject: operator, Detail: delayed.Wait()})
 		}
 	}
 	return problems
@@ -57,9 +61,8 @@ const rollupOverdue = 5 * time.Minute
 type ruleProgress map[rulePartition]closedWindow
 
 type rulePartition struct {
-	operator  operatorID
-	rule      string
-	partition int32
+	rollupID
+	rule string
 }
 
 type closedWindow struct {
@@ -73,22 +76,20 @@ func (p *ruleProgress) stuckRules(now time.Time, f *flow) (problems []status.Pro
 	defer f.mu.Unlock()
 	previous := *p
 	current := ruleProgress{}
-	for id, o := range f.operators {
-		for partition, figures := range o.rollups {
-			for _, rule := range figures.Rules {
-				if rule.Closed <= 0 {
-					continue
-				}
-				key := rulePartition{id, rule.Name, partition}
-				last := previous[key]
-				if last.endMS != rule.Closed {
-					last = closedWindow{rule.Closed, now}
-				}
-				current[key] = last
-				if now.Sub(last.seenAt) > time.Duration(rule.Every)*time.Millisecond+rollupOverdue {
-					detail := "the rule's last window ended at " + plan.TimeText(rule.Closed)
-					problems = append(problems, status.Problem{Kind: status.StuckTime, Subject: rule.Name, Count: 1, Detail: detail})
-				}
+	for id, figures := range f.rollups {
+		for _, rule := range figures.Rules {
+			if rule.Closed <= 0 {
+				continue
+			}
+			key := rulePartition{id, rule.Name}
+			last := previous[key]
+			if last.endMS != rule.Closed {
+				last = closedWindow{rule.Closed, now}
+			}
+			current[key] = last
+			if now.Sub(last.seenAt) > time.Duration(rule.Every)*time.Millisecond+rollupOverdue {
+				detail := "the rule's last window ended at " + plan.TimeText(rule.Closed)
+				problems = append(problems, status.Problem{Kind: status.StuckTime, Subject: rule.Name, Count: 1, Detail: detail})
 			}
 		}
 	}
@@ -117,17 +118,15 @@ func (rollupMetrics) Describe(to chan<- *prometheus.Desc) {
 func (m rollupMetrics) Collect(to chan<- prometheus.Metric) {
 	m.flow.mu.Lock()
 	defer m.flow.mu.Unlock()
-	for id, o := range m.flow.operators {
-		for partition, figures := range o.rollups {
-			task := plan.TaskID{SubTopology: id.sub, Partition: partition}.String()
-			if figures.Series > 0 {
-				to <- prometheus.MustNewConstMetric(resetsDesc, prometheus.CounterValue, float64(figures.Resets), id.name, task)
-			}
-			for _, rule := range figures.Rules {
-				if rule.Closed > 0 {
-					to <- prometheus.MustNewConstMetric(resultAgeDesc, prometheus.GaugeValue, time.Since(time.UnixMilli(rule.Closed)).Seconds(), id.name, rule.Name, task)
-					to <- prometheus.MustNewConstMetric(windowDesc, prometheus.GaugeValue, float64(rule.Every)/1000, id.name, rule.Name, task)
-				}
+	for id, figures := range m.flow.rollups {
+		task := id.task.String()
+		if figures.Series > 0 {
+			to <- prometheus.MustNewConstMetric(resetsDesc, prometheus.CounterValue, float64(figures.Resets), id.operator, task)
+		}
+		for _, rule := range figures.Rules {
+			if rule.Closed > 0 {
+				to <- prometheus.MustNewConstMetric(resultAgeDesc, prometheus.GaugeValue, time.Since(time.UnixMilli(rule.Closed)).Seconds(), id.operator, rule.Name, task)
+				to <- prometheus.MustNewConstMetric(windowDesc, prometheus.GaugeValue, float64(rule.Every)/1000, id.operator, rule.Name, task)
 			}
 		}
 	}

@@ -36,10 +36,6 @@ func (r *RunningTask) isIdle(operator string) bool {
 
 // addWatermarks adds the watermarks of all tasks of this process to the graph of the plan.
 func (m *Monitor) addWatermarks(now time.Time, g *status.Graph) {
-	operators := make(map[string]*status.Operator, len(g.Operators))
-	for i := range g.Operators {
-		operators[g.Operators[i].Name] = &g.Operators[i]
-	}
 	for _, id := range m.Owned() {
 		var watermarks []plan.OperatorWatermark
 		r := m.Task(id)
@@ -59,7 +55,7 @@ func (m *Monitor) addWatermarks(now time.Time, g *status.Graph) {
 		for _, watermark := range watermarks {
 			w := status.NewWatermark(watermark, id.Partition)
 			w.Behind = behind
-			operators[watermark.Operator].AddWatermark(w)
+			g.Operator(watermark.Operator).AddWatermark(w)
 		}
 	}
 }
