@@ -97,7 +97,7 @@ func areClose(was, now any, tolerance float64) bool {
 	switch before := was.(type) {
 	case json.Number:
 		after, ok := now.(json.Number)
-		return ok && areCloseNumbers(before, after, tolerance)
+		return ok && AreCloseNumbers(before, after, tolerance)
 	case []any, map[string]any:
 		_, differs := eachElement(was, now, func(a, b any) (string, bool) { return "", !areClose(a, b, tolerance) })
 		return !differs
@@ -114,8 +114,8 @@ func isEmpty(value any) bool {
 	return slices.Contains([]any{nil, false, "", json.Number("0")}, value)
 }
 
-// areCloseNumbers compares whole numbers exactly. Near zero, the tolerance is absolute, because terms may have canceled out.
-func areCloseNumbers(a, b json.Number, tolerance float64) bool {
+// AreCloseNumbers compares whole numbers exactly. Near zero, the tolerance is absolute, because terms may have canceled out.
+func AreCloseNumbers(a, b json.Number, tolerance float64) bool {
 	x, errA := a.Float64()
 	y, errB := b.Float64()
 	if areWhole := !strings.ContainsAny(string(a+b), ".eE"); areWhole || errA != nil || errB != nil {

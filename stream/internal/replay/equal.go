@@ -4,7 +4,8 @@ import (
 	"encoding/json"
 	"math"
 	"reflect"
-	"strings"
+
+	"github.com/leatlog/leat/internal/plan/shape"
 )
 
 // tolerance is the relative difference up to which two floating-point numbers count as equal. For magnitudes below 1
@@ -16,17 +17,6 @@ func (t tolerance) equalFloats(a, b float64) bool {
 		return true
 	}
 	return !math.IsInf(a, 0) && !math.IsInf(b, 0) && math.Abs(a-b) <= float64(t)*max(1, math.Abs(a), math.Abs(b))
-}
-
-// equalNumbers compares two JSON numbers. Integers must match exactly, because they may be IDs.
-func (t tolerance) equalNumbers(a, b json.Number) bool {
-	if a == b {
-		return true
-	}
-	x, errA := a.Float64()
-	y, errB := b.Float64()
-	areFloats := strings.ContainsAny(string(a+b), ".eE") && errA == nil && errB == nil
-	return areFloats && t.equalFloats(x, y)
 }
 
 // maxDepth ends the comparison of values with cycles, which then count as different.
@@ -67,7 +57,7 @@ func (t tolerance) equal(a, b reflect.Value, depth int) bool {
 		return a.Pointer() == b.Pointer()
 	}
 	if a.Type() == reflect.TypeFor[json.Number]() {
-		return t.equalNumbers(json.Number(a.String()), json.Number(b.String()))
+		return shape.AreCloseNumbers(json.Number(a.String()), json.Number(b.String()), float64(t))
 	}
 	return a.Equal(b)
 }

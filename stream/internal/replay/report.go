@@ -6,6 +6,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/printable"
 )
@@ -169,10 +171,7 @@ func (r *Report) String() string {
 }
 
 func counted(n int64, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprint(n, " ", noun)
+	return fmt.Sprint(n, " ", english.PluralWord(int(n), noun, ""))
 }
 
 // details returns the lines about an output below the table.

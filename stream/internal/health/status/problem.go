@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/leatlog/leat/stream/report"
 )
@@ -305,10 +305,7 @@ func explain(p *Problem) {
 	if p.Kind == Stopped && p.Subject != "" {
 		k.Title = "The app's {subject} is incomplete"
 	}
-	count := humanize.Comma(p.Count) + " " + k.Unit
-	if p.Count != 1 {
-		count += "s"
-	}
+	count := english.Plural(int(p.Count), k.Unit, "")
 	p.Severity = k.Severity
 	p.Next = k.Next
 	p.Title = strings.NewReplacer("{count}", count, "{subject}", fmt.Sprintf("%.300s", p.Subject)).Replace(k.Title)
