@@ -217,24 +217,19 @@ func (e *engine) Call(ctx context.Context, call plan.Call, done func(error)) {
 		}
 		err := e.slots.Run(ctx, call)
 		select {
-		case e.returned <- returnedCall{done, err}:
+		case e.returned <- func() { e.finish(done, err) }:
 		case <-ctx.Done():
 		}
 	}()
 }
 
-// returnedCall is the result of a call, and the function that takes it.
-type returnedCall struct {
-	done func(error)
-	err  error
-}
-
-func (e *engine) finish(c returnedCall) {
-	c.done(c.err)
-	if c.err == nil {
+// finish passes a call's result to the function that takes it.
+func (e *engine) finish(done func(error), err error) {
+	done(err)
+	if err == nil {
 		e.moved = time.Now()
 	} else {
-		e.problem = c.err
+		e.problem = err
 	}
 }
 

@@ -71,7 +71,7 @@ type engine struct {
 
 	opened   map[plan.TaskID]bool
 	warned   map[string]bool
-	returned chan returnedCall
+	returned chan func() // each function finishes a call
 	slots    callslots.Pool
 	// moved is when any task last made progress. retryAt is when the last failed task will retry, or zero.
 	moved, retryAt time.Time
@@ -94,7 +94,7 @@ func (r *replay) process(ctx context.Context) error {
 	e := &engine{
 		replay: r, committed: plantopic.Offsets{},
 		trackers: newTrackers(r.Plan, r.App), proven: map[int]plan.Progress{}, opened: map[plan.TaskID]bool{}, warned: map[string]bool{},
-		returned: make(chan returnedCall, 1024), moved: time.Now(),
+		returned: make(chan func(), 1024), moved: time.Now(),
 	}
 	e.intake = intake.New(fetcher, r)
 	defer e.intake.Close()
@@ -246,7 +246,8 @@ func (e *engine) settle(ctx context.Context) error {
 func (e *engine) step(ctx context.Context) (worked bool, err error) {
 	e.intake.Take()
 	for len(e.returned) > 0 {
-		e.finish(<-e.returned)
+		finish := <-e.returned
+		finish()
 	}
 	if !time.Now().Before(e.retryAt) { // the failed task's backoff is over
 		e.retryAt = time.Time{}
@@ -287,8 +288,8 @@ func (e *engine) waitsFor() string {
 func (e *engine) sleep(ctx context.Context) {
 	select {
 	case <-e.intake.Ready():
-	case c := <-e.returned:
-		e.finish(c)
+	case finish := <-e.returned:
+		finish()
 	case <-time.After(time.Until(e.worker.Idle())):
 	case <-ctx.Done():
 	}

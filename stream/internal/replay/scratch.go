@@ -87,8 +87,10 @@ func (l *log) write() error {
 		return nil
 	}
 	var b state.Batch
-	l.written += int64(l.next.Count())
-	b.Put(offsetKey(l.written), l.next.Build(nil))
+	batch := record.Batch(l.next.Build(nil))
+	batch.SetBaseOffset(l.written)
+	l.written = batch.NextOffset()
+	b.Put(offsetKey(l.written), batch)
 	l.next.Reset()
 	return l.store.Apply(&b)
 }
@@ -134,15 +136,13 @@ func (l *log) feed(from int64) *logFeed {
 
 func (f *logFeed) Next() (*worker.Chunk, error) {
 	c := &f.chunk
-	end := f.chunk.Next
 	c.Records = c.Records[:0]
 	c.CaughtUp = true
 	if c.Next >= f.log.committed {
 		return c, nil
 	}
 	f.batch = f.batch[:0]
-	if err := f.log.store.Scan(offsetKey(c.Next+1), nil, false, func(key, value []byte) bool {
-		end = int64(binary.BigEndian.Uint64(key))
+	if err := f.log.store.Scan(offsetKey(c.Next+1), nil, false, func(_, value []byte) bool {
 		f.batch = append(f.batch, value...)
 		return false
 	}); err != nil {
@@ -152,12 +152,9 @@ func (f *logFeed) Next() (*worker.Chunk, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the scratch records at offset %d: %w", c.Next, err)
 	}
-	for i := range records {
-		records[i].Offset = end - int64(len(records)-i)
-	}
 	c.Records = records[c.Next-records[0].Offset:]
-	c.Next = end
-	c.CaughtUp = end == f.log.committed
+	c.Next = records[len(records)-1].Offset + 1
+	c.CaughtUp = c.Next == f.log.committed
 	return c, nil
 }
 

@@ -133,11 +133,8 @@ func (r *replay) chooseRecords(ctx context.Context, in *input) error {
 	return err
 }
 
-// offsets looks up an offset in each of a topic's partitions. It returns nil if the topic doesn't exist.
+// offsets looks up an offset in each of a topic's partitions. The result is empty if the topic doesn't exist.
 func (r *replay) offsets(ctx context.Context, topic string, at int64, committed bool) (map[client.Partition]int64, error) {
-	if r.topics[topic] == nil {
-		return nil, nil
-	}
 	return r.Client.ListOffsets(ctx, r.partitions(topic), at, committed)
 }
 
