@@ -99,12 +99,8 @@ func (in *Input[K, V]) send(r plan.Record) error {
 
 // partitionerOf returns the partitioner that the topology declares for a topic's producers.
 func (d *Driver) partitionerOf(topic string) record.Partitioner {
-	for i := range d.plan.SubTopologies {
-		for _, s := range d.plan.SubTopologies[i].Sources {
-			if s.Name == topic && !s.Internal {
-				return s.Partitioner
-			}
-		}
+	if source := d.plan.Input(topic); source != nil {
+		return source.Partitioner
 	}
 	return record.KafkaHash
 }
@@ -178,27 +174,14 @@ func (out *Output[K, V]) decode(partition int32, raw *plan.Record) []Record[K, V
 		NullKey: raw.Key == nil, Null: raw.Value == nil, Time: time.UnixMilli(raw.Timestamp).UTC(),
 		Partition: partition, Offset: raw.Offset, Headers: plan.WithoutHandover(raw.Headers),
 	}
-	var err error
-	if !r.NullKey {
-		r.Key, err = out.topic.Key.Decode(raw.Key)
-		if err != nil {
-			d.t.Fatalf("streamtest: key of %s-%d@%d: %v", out.topic.Name, partition, raw.Offset, err)
-		}
-	}
-	values := make([]V, 1)
-	switch unpacker, unpacks := out.topic.Value.(plan.Unpacker[V]); {
-	case r.Null:
-	case unpacks:
-		values, err = unpacker.Unpack(raw.Value)
-	default:
-		values[0], err = out.topic.Value.Decode(raw.Value)
-	}
+	decoded, err := out.topic.DecodeAll(raw.Key, raw.Value, r.Time, raw.Headers)
 	if err != nil {
-		d.t.Fatalf("streamtest: value of %s-%d@%d: %v", out.topic.Name, partition, raw.Offset, err)
+		d.t.Fatalf("streamtest: %s-%d@%d: %v", out.topic.Name, partition, raw.Offset, err)
 	}
 	var records []Record[K, V]
-	for _, value := range values {
-		r.Value = value
+	for _, one := range decoded {
+		r.Key = one.Key
+		r.Value = one.Value
 		records = append(records, r)
 	}
 	return records
