@@ -31,11 +31,6 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		return nil, err
 	}
 	physical := plan.Open(p).For(cfg.AppID).Using(cfg.SchemaRegistry)
-	if cfg.Guarantee == stream.AtLeastOnce {
-		if err := physical.CheckAtLeastOnce(); err != nil {
-			return nil, fmt.Errorf("stream: %w", err)
-		}
-	}
 	c, err := connect(cfg)
 	if err != nil {
 		return nil, err

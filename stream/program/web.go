@@ -14,8 +14,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/rs/zerolog"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/security/httpguard"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/query"
 )
@@ -152,17 +154,12 @@ func (w *web) outlast(ctx context.Context, log zerolog.Logger) (_ context.Contex
 		return ctx, func() {}
 	}
 	longer, end := context.WithCancel(context.WithoutCancel(ctx))
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	return longer, background.Go(longer, func(running context.Context) {
 		defer end()
-		select {
-		case <-longer.Done():
-		case <-ctx.Done():
-			w.finishRequests(longer, log)
+		if wake.Await(running, ctx.Done()) {
+			w.finishRequests(running, log)
 		}
-	}()
-	return longer, func() { end(); <-done }
+	})
 }
 
 // finishRequests closes the port, ends the streams and waits for the other requests.
@@ -194,11 +191,7 @@ func (w *web) close() {
 		return
 	}
 	w.endRequests()
-	last, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	if w.server.Shutdown(last) != nil {
-		_ = w.server.Close()
-	}
-	for range w.failed { // until Serve has returned
+	_ = httpguard.Shutdown(w.server, 2*time.Second) // the program is ending anyway
+	for range w.failed {                            // until Serve has returned
 	}
 }
