@@ -177,28 +177,34 @@ func (p *progress) fitIntoRequest(samples []outgoing) int {
 
 // send posts samples in one request. If the server rejects the request, send may retry it in halves.
 func (d *delivery) send(ctx context.Context, tenant string, samples []outgoing) error {
-	err := d.post(ctx, tenant, samples)
-	answer, answered := errors.AsType[*answerError](err)
+	rejection, err := d.deliver(ctx, tenant, samples)
 	switch {
-	case err == nil:
-		d.accepted = append(d.accepted, samples)
-	case !answered || !answer.blamesSamples():
+	case rejection == nil:
 		return err
-	case len(samples) > 1 && d.shouldSplit(answer.status):
+	case len(samples) > 1 && d.shouldSplit(rejection.status):
 		if err := d.send(ctx, tenant, samples[:len(samples)/2]); err != nil {
 			return err
 		}
 		return d.send(ctx, tenant, samples[len(samples)/2:])
 	case d.records > 1:
-		return fmt.Errorf("%w: %w", sink.ErrRejected, err)
-	case d.repeated && len(samples) == 1 && duplicate.MatchString(answer.text): // already stored: servers may report a resent stale marker as a conflict
+		return fmt.Errorf("%w: %w", sink.ErrRejected, rejection)
+	case d.repeated && len(samples) == 1 && duplicate.MatchString(rejection.text): // already stored: servers may report a resent stale marker as a conflict
 		d.accepted = append(d.accepted, samples)
 	default:
 		d.rejected += len(samples)
-		d.reason = fmt.Errorf("%.300s: %w", samples[0].Labels.String(), err)
+		d.reason = fmt.Errorf("%.300s: %w", samples[0].Labels.String(), rejection)
 		d.suspect(samples)
 	}
 	return nil
+}
+
+// deliver posts samples, and notes them as accepted if the server has stored them.
+func (d *delivery) deliver(ctx context.Context, tenant string, samples []outgoing) (rejection *answerError, err error) {
+	rejection, err = d.post(ctx, tenant, samples)
+	if rejection == nil && err == nil {
+		d.accepted = append(d.accepted, samples)
+	}
+	return rejection, err
 }
 
 // shouldSplit reports whether a rejected request should be resent in two halves, either because it was too large or
@@ -241,14 +247,14 @@ func (e *answerError) blamesSamples() bool {
 	return e.status == http.StatusInternalServerError && badSample.MatchString(e.text)
 }
 
-// post sends one request.
-func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoing) error {
+// post sends one request. If the server blames the samples, post returns its answer as rejection. err is any other failure.
+func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoing) (rejection *answerError, err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url, bytes.NewReader(compressedV1(samples)))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if !httpguts.ValidHeaderFieldValue(tenant) {
-		return fmt.Errorf("%w: the tenant %.200q cannot be sent in a header", sink.ErrRejected, tenant)
+		return nil, fmt.Errorf("%w: the tenant %.200q cannot be sent in a header", sink.ErrRejected, tenant)
 	}
 	request.Header = t.header.Clone()
 	if tenant != "" {
@@ -256,12 +262,12 @@ func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoi
 	}
 	response, err := t.client.Do(request)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer response.Body.Close()
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 1000)) // ignore read errors, because the status code is enough
 	if response.StatusCode/100 == 2 {
-		return nil
+		return nil, nil
 	}
 	server := request.URL.Scheme + "://" + request.URL.Host
 	if tenant != "" {
@@ -271,7 +277,11 @@ func (t *remoteTarget) post(ctx context.Context, tenant string, samples []outgoi
 	if uri := request.URL.RequestURI(); uri != "/" { // some servers quote it, and it can contain a password
 		text = strings.ReplaceAll(text, uri, "/...")
 	}
-	return &answerError{server, text, response.StatusCode, retryAfter(response.Header)}
+	answer := &answerError{server, text, response.StatusCode, retryAfter(response.Header)}
+	if answer.blamesSamples() {
+		return answer, nil
+	}
+	return nil, answer
 }
 
 // retryAfter parses the Retry-After header, which holds either seconds or a date. It returns 0 if the header is

@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"regexp"
 	"slices"
@@ -97,14 +96,13 @@ func storedPrefix(samples []outgoing, isOutOfOrder func(int) (bool, error)) (sto
 func (d *delivery) resend(ctx context.Context, tenant string, samples []outgoing) ([]outgoing, error) {
 	for len(samples) > 0 {
 		n := d.fitIntoRequest(samples)
-		err := d.post(ctx, tenant, samples[:n])
-		if answer, answered := errors.AsType[*answerError](err); answered && answer.blamesSamples() {
+		rejection, err := d.deliver(ctx, tenant, samples[:n])
+		if rejection != nil {
 			return d.skipStored(ctx, tenant, samples)
 		}
 		if err != nil {
 			return nil, err
 		}
-		d.accepted = append(d.accepted, samples[:n])
 		samples = samples[n:]
 	}
 	return nil, nil
@@ -113,11 +111,8 @@ func (d *delivery) resend(ctx context.Context, tenant string, samples []outgoing
 // skipStored removes the samples that the server has already stored, except for each series' newest one.
 func (d *delivery) skipStored(ctx context.Context, tenant string, samples []outgoing) ([]outgoing, error) {
 	stored, err := storedPrefix(samples, func(i int) (bool, error) {
-		err := d.post(ctx, tenant, samples[i:i+1])
-		if answer, answered := errors.AsType[*answerError](err); answered && answer.blamesSamples() {
-			return outOfOrder.MatchString(answer.text), nil
-		}
-		return false, err
+		rejection, err := d.post(ctx, tenant, samples[i:i+1])
+		return rejection != nil && outOfOrder.MatchString(rejection.text), err
 	})
 	newest := map[rollup.Labels]int64{}
 	for _, s := range samples[:stored] {
@@ -155,21 +150,18 @@ func (d *delivery) offerRecomputed(ctx context.Context, samples []outgoing) ([]o
 
 // offer sends recomputed results, and only logs a rejection.
 func (d *delivery) offer(ctx context.Context, tenant string, samples []outgoing) error {
-	err := d.post(ctx, tenant, samples)
-	answer, answered := errors.AsType[*answerError](err)
+	rejection, err := d.deliver(ctx, tenant, samples)
 	switch {
-	case err == nil:
-	case !answered || !answer.blamesSamples():
+	case rejection == nil:
 		return err
-	case answer.status == http.StatusRequestEntityTooLarge && len(samples) > 1:
+	case rejection.status == http.StatusRequestEntityTooLarge && len(samples) > 1:
 		if err := d.offer(ctx, tenant, samples[:len(samples)/2]); err != nil {
 			return err
 		}
 		return d.offer(ctx, tenant, samples[len(samples)/2:])
-	default:
-		zerolog.Ctx(ctx).Warn().Err(err).Int("results", len(samples)).
-			Msg("the target rejects results that were recomputed after a reset or a restore, and keeps what it had")
 	}
+	zerolog.Ctx(ctx).Warn().Err(rejection).Int("results", len(samples)).
+		Msg("the target rejects results that were recomputed after a reset or a restore, and keeps what it had")
 	d.accepted = append(d.accepted, samples)
 	return nil
 }

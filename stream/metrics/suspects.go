@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -68,19 +67,15 @@ func (d *delivery) setAside(samples []outgoing) (others, aside []outgoing) {
 // sendSuspects posts the samples of suspect series. If the server rejects the request, all of them count as rejected,
 // without bisecting.
 func (d *delivery) sendSuspects(ctx context.Context, tenant string, samples []outgoing) error {
-	err := d.post(ctx, tenant, samples)
-	answer, answered := errors.AsType[*answerError](err)
+	rejection, err := d.deliver(ctx, tenant, samples)
 	switch {
-	case err == nil:
-		d.accepted = append(d.accepted, samples)
-		return nil
-	case !answered || !answer.blamesSamples():
+	case rejection == nil:
 		return err
-	case answer.status == http.StatusRequestEntityTooLarge:
+	case rejection.status == http.StatusRequestEntityTooLarge:
 		return d.send(ctx, tenant, samples)
 	}
 	d.rejected += len(samples)
-	d.reason = fmt.Errorf("%.300s: %w", samples[0].Labels.String(), err)
+	d.reason = fmt.Errorf("%.300s: %w", samples[0].Labels.String(), rejection)
 	if d.suspects.refused == nil {
 		d.suspects.refused = map[place]error{}
 	}
