@@ -78,6 +78,11 @@ func (k incidentKey) matches(p status.Problem) bool {
 	return p.Kind == k.kind && p.Subject == k.subject
 }
 
+// listedIn returns a function that reports whether the list has a problem with the same kind and subject.
+func listedIn(list []status.Problem) func(status.Problem) bool {
+	return func(p status.Problem) bool { return slices.ContainsFunc(list, incidentKey{p.Kind, p.Subject}.matches) }
+}
+
 type dropKey struct {
 	operator string
 	reason   plan.DropReason
@@ -351,7 +356,7 @@ func (m *Monitor) logStateProblems(problems []status.Problem) {
 
 func (m *Monitor) isReported(p status.Problem) bool {
 	for _, problems := range m.reported {
-		if slices.ContainsFunc(problems, incidentKey{p.Kind, p.Subject}.matches) {
+		if listedIn(problems)(p) {
 			return true
 		}
 	}
@@ -375,9 +380,7 @@ func (m *Monitor) problems(now time.Time, h *report.Health) []status.Problem {
 	for _, check := range checks {
 		recent = append(recent, check()...)
 	}
-	symptoms = slices.DeleteFunc(slices.Clone(symptoms), func(p status.Problem) bool { // drop symptoms that are already reported as a streak of failures
-		return slices.ContainsFunc(reported, incidentKey{p.Kind, p.Subject}.matches)
-	})
+	symptoms = slices.DeleteFunc(slices.Clone(symptoms), listedIn(reported)) // drop symptoms that are already reported as a streak of failures
 	recent = append(recent, crashes.problems(now)...)
 	present := status.Explain(slices.Concat(symptoms, standstills(h), reported, recent, m.flow.hotKeys(now), m.rollupProblems()))
 	problems := status.Explain(m.steady.hold(now, slices.DeleteFunc(present, m.IsSilenced)))

@@ -62,7 +62,8 @@ func (w *watch) look(now time.Time) {
 	w.mu.Lock()
 	found = slices.DeleteFunc(append(found, w.findings...), w.IsSilenced)
 	if stopping { // keep the earlier problems, or the log would claim that they have ended
-		found = withEarlier(found, w.symptoms)
+		earlier := slices.DeleteFunc(slices.Clone(w.symptoms), listedIn(found))
+		found = append(found, earlier...)
 	}
 	w.stalls = stalls
 	w.symptoms = found
@@ -76,17 +77,6 @@ func (w *watch) look(now time.Time) {
 func workDuringStop(now time.Time, all *symptom.Process) *symptom.Process {
 	busy := slices.DeleteFunc(all.Tasks, func(t symptom.Task) bool { return t.Trace == nil })
 	return &symptom.Process{Tasks: busy, Sinks: all.Sinks, Offsets: symptom.Offsets{At: now}}
-}
-
-// withEarlier adds the earlier problems that weren't found again.
-func withEarlier(found, earlier []status.Problem) []status.Problem {
-	all := slices.Clone(found)
-	for _, p := range earlier {
-		if !slices.ContainsFunc(found, incidentKey{p.Kind, p.Subject}.matches) {
-			all = append(all, p)
-		}
-	}
-	return all
 }
 
 // work returns the process's current state. It also updates the behind_seconds metric, which a stuck worker couldn't
@@ -296,10 +286,10 @@ func (m *Monitor) SetFindings(problems []status.Problem) {
 // LogProblems logs problems at once, unless they are expected or [Monitor.Watch] has already logged them.
 func (m *Monitor) LogProblems(problems []status.Problem) {
 	m.mu.RLock()
-	logged := m.symptoms
+	isLogged := listedIn(m.symptoms)
 	m.mu.RUnlock()
 	for _, p := range status.Explain(problems) {
-		if !m.IsSilenced(p) && !slices.ContainsFunc(logged, incidentKey{p.Kind, p.Subject}.matches) {
+		if !m.IsSilenced(p) && !isLogged(p) {
 			m.logProblem(p)
 		}
 	}
