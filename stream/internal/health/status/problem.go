@@ -25,65 +25,6 @@ const (
 	Hint = "hint"
 )
 
-// The kinds of a [Problem].
-const (
-	Down                 = "down"
-	Stopped              = "stopped"
-	FailedReload         = "failed-reload"
-	FailingTasks         = "failing-tasks"
-	StuckTasks           = "stuck-tasks"
-	StuckProcess         = "stuck-process"
-	StuckInput           = "stuck-input"
-	StuckCalls           = "stuck-calls"
-	FallingBehind        = "falling-behind"
-	UnmetExpectation     = "unmet-expectation"
-	MissingField         = "missing-field"
-	UnseenField          = "unseen-field"
-	AppRestarts          = "app-restarts"
-	LosingOperator       = "losing-operator"
-	ExpiredResults       = "expired-results"
-	ImplausibleTime      = "implausible-time"
-	StuckTime            = "stuck-time"
-	SkippedWindows       = "skipped-windows"
-	MisplacedKeys        = "misplaced-keys"
-	MissedDeletions      = "missed-deletions"
-	FailingSource        = "failing-source"
-	SourceWarning        = "source-warning"
-	StuckSink            = "stuck-sink"
-	PausedAfterFailures  = "paused-after-failures"
-	ParkedMessages       = "parked-messages"
-	FailingCalls         = "failing-calls"
-	DriftedState         = "drifted-state"
-	RefoldedState        = "refolded-state"
-	UnreadableBatch      = "unreadable-batch"
-	LostTopic            = "lost-topic"
-	LossySettings        = "lossy-settings"
-	SetAsideEvents       = "set-aside-events"
-	MissingTopic         = "missing-topic"
-	OutOfSpace           = "out-of-space"
-	PausedTasks          = "paused-tasks"
-	OtherVersion         = "other-version"
-	AwaitedProducers     = "awaited-producers"
-	LostRecords          = "lost-records"
-	DeadLetters          = "dead-letters"
-	UncountedDeadLetters = "uncounted-dead-letters"
-	SkippedRecords       = "skipped-records"
-	LateRecords          = "late-records"
-	OutOfOrder           = "out-of-order"
-	Disorder             = "disorder"
-	RecordsLackKey       = "records-without-key"
-	UnmatchedRecords     = "unmatched-records"
-	EarlyLookups         = "early-lookups"
-	LateSamples          = "late-samples"
-	CollidingSamples     = "colliding-samples"
-	DoubtfulRule         = "doubtful-rule"
-	RefusedSamples       = "refused-samples"
-	UnmatchedRule        = "unmatched-rule"
-	DelayedRollup        = "delayed-rollup"
-	HotKeyProblem        = "hot-key"
-	SlowDiskReads        = "slow-disk-reads"
-)
-
 // ProblemKind explains one kind of problem.
 type ProblemKind struct {
 	Kind, Severity string
@@ -92,165 +33,174 @@ type ProblemKind struct {
 	Next        string
 }
 
-// ProblemKinds has all kinds, the most urgent first. docs/operations/problems.md is generated from it.
-var ProblemKinds = []ProblemKind{
-	{LostTopic, Critical, "Topic {subject} is lost, and the app's processes may hold its last copy", "",
-		"Don't restart any process, and don't create the topic. Export every lost topic before you stop anything: " +
-			"run the program with `--export-events NAME=FILE`, where NAME is the entity or `vault:TOPIC`. " +
-			"Then import each vault with `--import-events NAME=FILE`, stop the app and the events' readers, import each entity, " +
-			"and reset the apps that read the events. `docs/operations/lost-topics.md` has the details."},
-	{Down, Critical, "The last process has failed, was killed or can't reach the cluster", "",
-		"Look for the reason at the end of the process's log. If there is none, check whether it ran out of memory. " +
-			"If the process is still running, check that it can reach the brokers. Otherwise start it again."},
-	{AppRestarts, Critical, "A process has crashed {count} in a row, and has only just restarted", "time",
-		"Look for the reason at the end of the previous process's log. If there is none, check whether it ran out of memory."},
-	{MissingTopic, Critical, "Topic {subject} was deleted", "",
-		"If it is an input or an output and the cluster has a backup, stop the app, and undo the deletion with `leat backup copy`. " +
-			"To do without its records, create it again instead. The app will then continue by itself. Once it has read from the new topic, it can't return to the old one. " +
-			"Don't create a changelog, or an entity's `-outcomes`, `-decided` or `-pending` topic, because an empty one gives wrong results. " +
-			"For a changelog, stop the app, and reset it or restore a savepoint. For an entity's topic, see `docs/operations/lost-topics.md`."},
-	{LossySettings, Critical, "The settings of topic {subject} will delete records that can't be recomputed", "",
-		"Change the settings back now with `leat topic alter`, and restart no process until then. A vault needs `cleanup.policy=compact`. " +
-			"Events need `cleanup.policy=delete`, `retention.ms=-1` and `retention.bytes=-1`."},
-	{FailingTasks, Critical, "Errors have stopped {count}", "task",
-		"Fix the cause of the error, or give the operator a policy with `OnError`."},
-	{FailingSource, Critical, "Source {subject} cannot read", "",
-		"Fix the cause of the error, and the source will retry by itself. Windows and joins wait until then. " +
-			"A source that has stopped won't retry: follow the advice in its error, or restore the missing input and restart the process."},
-	{StuckProcess, Critical, "A process is waiting for the brokers, a rebalance or a deploy", "",
-		"Check that the process can reach every broker, and look for another process that is stuck or keeps restarting. " +
-			"If a deploy is stuck, finish it or roll it back."},
-	{StuckTasks, Critical, "The app is stuck in {count}", "task",
-		"If an operator is named, the stack shows where its function hangs. " +
-			"Fix the function or give its calls a timeout, because a restart will hit the same record again. " +
-			"If the stack ends in a store, or no operator is named, check the disk and the brokers."},
-	{StuckCalls, Critical, "Operator {subject} has a call that keeps failing or doesn't return in {count}", "task",
-		"Check the service that the operator calls. No records are lost, and the operator will retry by itself."},
-	{StuckInput, Critical, "Records are waiting unprocessed in {count} of topic {subject}", "partition",
-		"`leat app describe` shows what the records are waiting for. If it is an open transaction, stop its producer or run `leat txn abort`."},
-	{StuckSink, Critical, "Sink {subject} cannot write", "",
-		"Follow the advice in the sink's error, or check the target system. No records are lost, and the sink will retry by itself."},
-	{PausedAfterFailures, Critical, "Operator {subject} has paused {count} after too many failures in a row", "partition",
-		"Fix the cause of the error. The operator then continues by itself. To drop further records instead, restart the process."},
-	{LosingOperator, Critical, "Operator {subject} is dropping nearly all of its input, {count} so far", "record",
-		"Check whether a service is rejecting the operator's calls, or a producer has changed its format, keys or timestamps. " +
-			"The app's other problems show an example. To keep records during an outage, use `Temporary` or `PauseAfter`."},
-	{UnreadableBatch, Critical, "An unreadable batch blocks {count} of topic {subject}", "partition",
-		"Repair the batch with `leat partition verify`. If no replica has an intact copy, skip its records with `leat app skip`."},
-	{OutOfSpace, Critical, "The app is running out of disk space", "",
-		"Free some space in the state directory, and the tasks will continue by themselves. " +
-			"If a rollup's topics are full instead, check that its targets accept the results, or raise `samples.max_bytes`."},
-	{Stopped, Warning, "The app is not running and is {count} behind", "record",
-		"Start the app. If a deploy should have started it, read the new process's log. If a reset, rescale or restore was interrupted, run it again first. " +
-			"To resume a rebuild, deploy its program again. To abandon it, pass the rebuild's ID to `leat app reset`."},
-	{FailedReload, Warning, "A reload has failed, so the previous version is still running", "",
-		"The log has the reason. Correct the file and reload it before you restart the process, because the restart may fail too."},
-	{SourceWarning, Warning, "Source {subject} reports a warning", "",
-		"Follow the advice in the message. It may be about something that several sources share, such as their database. " +
-			"The warning doesn't stop the source."},
-	{FallingBehind, Warning, "The lag keeps growing in {count} of {subject}", "partition",
-		"Find the slowest operator in the console and make it faster, or add workers or processes. If a sink is lagging, check its target system."},
-	{UnmetExpectation, Warning, "Operator {subject} does not meet an expectation", "",
-		"If too many records are late, check the producers' clocks, increase `Grace`, or handle the records with `Late`. " +
-			"Otherwise check that its producers are running, write to the right topic, and haven't changed their keys or values. " +
-			"If an entity rejects too many commands, its page in the console shows the reasons. " +
-			"If the measured value is normal, set a different limit with `Expect`."},
-	{MissingField, Warning, "The records of topic {subject} lack a field that the program reads", "",
-		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. " +
-			"Otherwise correct the tag or the producer. That won't repair past results. " +
-			"To recompute them after a rename, give the struct one `omitempty` field for the old name and one for the new name. " +
-			"Use whichever is set, and raise the `topology.Version` of the operator that reads them."},
-	{ExpiredResults, Warning, "Topic {subject} is about to delete {count} that the app has just written", "result",
-		"Retention counts from a result's event time. Raise the topic's `retention.ms` with `leat topic alter`, " +
-			"or set `message.timestamp.type=LogAppendTime`. If the results are already gone, reprocess their input."},
-	{MisplacedKeys, Warning, "Topic {subject} has keys in unexpected partitions", "",
-		"A producer uses a different partitioner, so joins miss matches or a key's state is split between tasks. " +
-			"Add `PartitionedBy` to the topic's `From`. If the producers don't all use the same partitioner, pass `topology.OtherHash`. " +
-			"The deploy will rebuild the affected stores. Check it with `--plan` first, because an affected table may need a new output topic."},
-	{ImplausibleTime, Warning, "Source {subject} has implausible event times", "",
-		"Correct the producer or the `EventTime` function. If you change the function, raise the `Version` of the downstream windows and joins to rebuild them."},
-	{SkippedWindows, Warning, "Operator {subject} emits no results for its open windows in {count}", "task",
-		"A reset, a restore or a rebuild lacked some of their input. Results will resume with the first complete window. " +
-			"If a deleted record with a wrong clock has put that far in the future, let the app catch up, and then reset it."},
-	{StuckTime, Warning, "Event time has stopped advancing for {subject} in {count}", "partition",
-		"No windows are closing. Check `EventTime` and the producer's clock. If a partition receives no records, lower `IdleTimeout`. " +
-			"For a rollup, check that samples are arriving."},
-	{SetAsideEvents, Warning, "Topic {subject} lacks events that a process has set aside in {count}", "file",
-		"Copy the files from `set-aside` in the state directory. After a restore from a backup, they hold the events that were recorded " +
-			"after the restored instant, and the app needs no repair. Otherwise, stop the app and pass the files to `--import-events`. " +
-			"If their keys have recorded other events since, the import is refused, and you must send the commands again with new IDs. " +
-			"Remove the files afterwards, or at once if you have given up these events on purpose."},
-	{LostRecords, Warning, "The app could not read {count} of topic {subject}", "offset",
-		"Check the topic's retention and the brokers' logs. If the app was rereading the records after a reset or a restore, " +
-			"their windows keep their earlier results. Otherwise, produce the records again if you still have them."},
-	{MissedDeletions, Warning, "The app may have missed deletions in topic {subject}", "",
-		"Keys that were deleted while the app was stopped may still be in its tables and outputs. Rebuild those tables by raising their `Version`. " +
-			"If the deploy is refused because a downstream store needs the compacted records, follow the advice in the refusal. " +
-			"Then raise the topic's `delete.retention.ms` above your longest outage."},
-	{DriftedState, Warning, "Entity {subject} has a state that differs from its events", "",
-		"An event handler or an upgrade was changed without a new `Version`, or depends on the clock, random numbers, a global variable or the order of a map. " +
-			"Remove any such dependency. Then raise the entity's `Version` and deploy, which recomputes all states. " +
-			"Past decisions stand, so review those that used the named field. Only a sample is checked, so other keys may be affected too."},
-	{ParkedMessages, Warning, "Entity {subject} has {count}", "parked message",
-		"The affected keys won't accept commands until you deploy a fix. `leat entity parked` lists the messages, and `leat entity discard` drops one."},
-	{FailingCalls, Warning, "Entity {subject} has {count}", "failing call",
-		"Check the service that the entity calls. `leat entity parked` lists the calls, and `leat entity discard` drops one. " +
-			"If the call polls until something is ready, return a result instead of an error, and set a timeout for the next attempt."},
-	{DeadLetters, Warning, "Topic {subject} has {count}", "waiting dead letter",
-		"Fix the cause, then reprocess the dead letters in the console or with `leat app redrive`. Add `--discard` to drop them instead. " +
-			"Input that a source has rejected can't be reprocessed: read it with `leat consume`, and send it to the source again in corrected form, " +
-			"for example as a new row. Then discard its dead letters, after you have reprocessed any others."},
-	{UncountedDeadLetters, Warning, "The app isn't allowed to count its dead letters in topic {subject}", "",
-		"Allow the app to read the topic. `leat topology acls` prints the permissions that it needs."},
-	{SkippedRecords, Warning, "Operator {subject} has skipped {count} after errors", "record",
-		"Fix the cause of the error. Use `DeadLetter` to keep such records. If they are meant to be dropped, add the problem to `Config.ExpectedProblems`."},
-	{RecordsLackKey, Warning, "Operator {subject} has dropped {count} without a key", "record",
-		"Set a key in the producer, or use `GroupBy`."},
-	{LateSamples, Warning, "Rollup {subject} has received {count}", "late sample",
-		"If a sender pauses, increase `grace`. If it was already behind when it paused, increase `silence`. If it is far behind, increase `max_delay`."},
-	{CollidingSamples, Warning, "Rollup {subject} has dropped {count} that conflicted with others in the same series", "sample",
-		"Give each sender a unique label, such as `instance`. For replicas, set `replica_label` and check their clocks. " +
-			"If there is only one sender, make it send one request at a time. If the series isn't a counter, use other outputs."},
-	{RefusedSamples, Warning, "Rollup {subject} has refused {count}", "sample",
-		"Correct the sender, or raise the limit that the problem's detail names."},
-	{DoubtfulRule, Warning, "Rollup rule {subject} doesn't fit the incoming series", "",
-		"Correct the rule or the sender. The problem's detail describes the mismatch."},
-	{PausedTasks, Hint, "The program has paused {count}", "task",
-		"To continue, call `App.Resume` or restart the process."},
-	{OtherVersion, Hint, "A process has no tasks, because another version runs the app", "",
-		"This is normal during a deploy. Otherwise, stop one of the two versions. `leat app describe` shows which version has the tasks."},
-	{AwaitedProducers, Hint, "The app is waiting for the producers of topic {subject} to leave a silent broker", "",
-		"Joins, windows and timers will continue by themselves. To shorten such waits, lower the producers' timeouts, and then `Config.FailoverTimeout`."},
-	{LateRecords, Hint, "Operator {subject} has dropped {count}", "late record",
-		"Increase `Grace`, or handle the records with `Late`. If their partition had been idle, increase `IdleTimeout`. For a versioned table, keep a longer history. " +
-			"If the records are far behind, check the producers' clocks. If a record from the future made them late, reject such records with `MaxAhead`."},
-	{OutOfOrder, Hint, "Topic {subject} has delivered {count} out of order", "record",
-		"The records were processed, but a replay may give different results. If their producer is slow, increase `Config.OrderDelay`. " +
-			"If a table is newer than its stream, use `LoadFirst`. If another app writes the topic, check whether one of its processes was stuck."},
-	{Disorder, Hint, "Operator {subject} has received {count} out of timestamp order", "record",
-		"Add `Disorder` to the source, or increase its bound. If several apps write to the topic, give each app its own topic."},
-	{UnmatchedRecords, Hint, "Operator {subject} has dropped {count} without a matching row", "record",
-		"Let the join wait longer, or handle its stream of unmatched records."},
-	{EarlyLookups, Hint, "Join {subject} has processed {count} before the first row of its table", "record",
-		"The table's rows are newer than these records. If the rows also apply to older records, read them with `LoadFirst` into an unversioned table. " +
-			"Then run `leat app reset`, which will process all input again. `LoadFirst` has no effect on a topic that the app has already read, not even in a rebuild."},
-	{UnseenField, Hint, "Recent records of topic {subject} lack a field, which may be optional or renamed", "",
-		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. Otherwise correct the tag or the producer. " +
-			"To be alerted when a field is missing, add a filter that requires it, with a `PassedAtLeast` expectation."},
-	{UnmatchedRule, Hint, "Rollup rule {subject} matches no series", "",
-		"This is normal for a rule about rare events, such as errors. Otherwise, correct the rule or the sender. " +
-			"To be alerted when the rule has no results, declare a `RecordsEvery` expectation, or use `absent_over_time` in Prometheus."},
-	{DelayedRollup, Hint, "Rollup {subject} is holding back results for a sender that is more than five minutes behind", "",
-		"This is normal while a sender catches up. Otherwise, correct the sender's clock or lower `max_delay`."},
-	{RefoldedState, Hint, "Entity {subject} has to fold events again instead of using a cached state", "",
-		"The results are right, but keys with long histories will be slow. A table of `States` stops if it needs more than 4 MiB of one key's events. " +
-			"The problem's detail names the field or handler, and what to change. If you change an event handler, raise the entity's `Version`."},
-	{SlowDiskReads, Hint, "Disk reads are limiting a process", "",
-		"Its state doesn't fit in the page cache. If the app can't keep up, raise the container's memory limit without raising `MemoryBytes`, " +
-			"put `StateDir` on a local SSD, or run more processes."},
-	{HotKeyProblem, Hint, "Operator {subject} has a hot key", "",
-		"One task processes all of a key's records, so more processes won't help. If the app can't keep up, choose a finer key or aggregate in two steps."},
+// ProblemKinds has all kinds, in the order of their declarations. docs/operations/problems.md is generated from it.
+var ProblemKinds []ProblemKind
+
+// define adds a kind to ProblemKinds, and returns its name.
+func define(kind, severity, title, unit, next string) string {
+	ProblemKinds = append(ProblemKinds, ProblemKind{kind, severity, title, unit, next})
+	return kind
 }
+
+// The kinds of a [Problem], the most urgent first.
+var (
+	LostTopic = define("lost-topic", Critical, "Topic {subject} is lost, and the app's processes may hold its last copy", "",
+		"Don't restart any process, and don't create the topic. Export every lost topic before you stop anything: "+
+			"run the program with `--export-events NAME=FILE`, where NAME is the entity or `vault:TOPIC`. "+
+			"Then import each vault with `--import-events NAME=FILE`, stop the app and the events' readers, import each entity, "+
+			"and reset the apps that read the events. `docs/operations/lost-topics.md` has the details.")
+	Down = define("down", Critical, "The last process has failed, was killed or can't reach the cluster", "",
+		"Look for the reason at the end of the process's log. If there is none, check whether it ran out of memory. "+
+			"If the process is still running, check that it can reach the brokers. Otherwise start it again.")
+	AppRestarts = define("app-restarts", Critical, "A process has crashed {count} in a row, and has only just restarted", "time",
+		"Look for the reason at the end of the previous process's log. If there is none, check whether it ran out of memory.")
+	MissingTopic = define("missing-topic", Critical, "Topic {subject} was deleted", "",
+		"If it is an input or an output and the cluster has a backup, stop the app, and undo the deletion with `leat backup copy`. "+
+			"To do without its records, create it again instead. The app will then continue by itself. Once it has read from the new topic, it can't return to the old one. "+
+			"Don't create a changelog, or an entity's `-outcomes`, `-decided` or `-pending` topic, because an empty one gives wrong results. "+
+			"For a changelog, stop the app, and reset it or restore a savepoint. For an entity's topic, see `docs/operations/lost-topics.md`.")
+	LossySettings = define("lossy-settings", Critical, "The settings of topic {subject} will delete records that can't be recomputed", "",
+		"Change the settings back now with `leat topic alter`, and restart no process until then. A vault needs `cleanup.policy=compact`. "+
+			"Events need `cleanup.policy=delete`, `retention.ms=-1` and `retention.bytes=-1`.")
+	FailingTasks = define("failing-tasks", Critical, "Errors have stopped {count}", "task",
+		"Fix the cause of the error, or give the operator a policy with `OnError`.")
+	FailingSource = define("failing-source", Critical, "Source {subject} cannot read", "",
+		"Fix the cause of the error, and the source will retry by itself. Windows and joins wait until then. "+
+			"A source that has stopped won't retry: follow the advice in its error, or restore the missing input and restart the process.")
+	StuckProcess = define("stuck-process", Critical, "A process is waiting for the brokers, a rebalance or a deploy", "",
+		"Check that the process can reach every broker, and look for another process that is stuck or keeps restarting. "+
+			"If a deploy is stuck, finish it or roll it back.")
+	StuckTasks = define("stuck-tasks", Critical, "The app is stuck in {count}", "task",
+		"If an operator is named, the stack shows where its function hangs. "+
+			"Fix the function or give its calls a timeout, because a restart will hit the same record again. "+
+			"If the stack ends in a store, or no operator is named, check the disk and the brokers.")
+	StuckCalls = define("stuck-calls", Critical, "Operator {subject} has a call that keeps failing or doesn't return in {count}", "task",
+		"Check the service that the operator calls. No records are lost, and the operator will retry by itself.")
+	StuckInput = define("stuck-input", Critical, "Records are waiting unprocessed in {count} of topic {subject}", "partition",
+		"`leat app describe` shows what the records are waiting for. If it is an open transaction, stop its producer or run `leat txn abort`.")
+	StuckSink = define("stuck-sink", Critical, "Sink {subject} cannot write", "",
+		"Follow the advice in the sink's error, or check the target system. No records are lost, and the sink will retry by itself.")
+	PausedAfterFailures = define("paused-after-failures", Critical, "Operator {subject} has paused {count} after too many failures in a row", "partition",
+		"Fix the cause of the error. The operator then continues by itself. To drop further records instead, restart the process.")
+	LosingOperator = define("losing-operator", Critical, "Operator {subject} is dropping nearly all of its input, {count} so far", "record",
+		"Check whether a service is rejecting the operator's calls, or a producer has changed its format, keys or timestamps. "+
+			"The app's other problems show an example. To keep records during an outage, use `Temporary` or `PauseAfter`.")
+	UnreadableBatch = define("unreadable-batch", Critical, "An unreadable batch blocks {count} of topic {subject}", "partition",
+		"Repair the batch with `leat partition verify`. If no replica has an intact copy, skip its records with `leat app skip`.")
+	OutOfSpace = define("out-of-space", Critical, "The app is running out of disk space", "",
+		"Free some space in the state directory, and the tasks will continue by themselves. "+
+			"If a rollup's topics are full instead, check that its targets accept the results, or raise `samples.max_bytes`.")
+	Stopped = define("stopped", Warning, "The app is not running and is {count} behind", "record",
+		"Start the app. If a deploy should have started it, read the new process's log. If a reset, rescale or restore was interrupted, run it again first. "+
+			"To resume a rebuild, deploy its program again. To abandon it, pass the rebuild's ID to `leat app reset`.")
+	FailedReload = define("failed-reload", Warning, "A reload has failed, so the previous version is still running", "",
+		"The log has the reason. Correct the file and reload it before you restart the process, because the restart may fail too.")
+	SourceWarning = define("source-warning", Warning, "Source {subject} reports a warning", "",
+		"Follow the advice in the message. It may be about something that several sources share, such as their database. "+
+			"The warning doesn't stop the source.")
+	FallingBehind = define("falling-behind", Warning, "The lag keeps growing in {count} of {subject}", "partition",
+		"Find the slowest operator in the console and make it faster, or add workers or processes. If a sink is lagging, check its target system.")
+	UnmetExpectation = define("unmet-expectation", Warning, "Operator {subject} does not meet an expectation", "",
+		"If too many records are late, check the producers' clocks, increase `Grace`, or handle the records with `Late`. "+
+			"Otherwise check that its producers are running, write to the right topic, and haven't changed their keys or values. "+
+			"If an entity rejects too many commands, its page in the console shows the reasons. "+
+			"If the measured value is normal, set a different limit with `Expect`.")
+	MissingField = define("missing-field", Warning, "The records of topic {subject} lack a field that the program reads", "",
+		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. "+
+			"Otherwise correct the tag or the producer. That won't repair past results. "+
+			"To recompute them after a rename, give the struct one `omitempty` field for the old name and one for the new name. "+
+			"Use whichever is set, and raise the `topology.Version` of the operator that reads them.")
+	ExpiredResults = define("expired-results", Warning, "Topic {subject} is about to delete {count} that the app has just written", "result",
+		"Retention counts from a result's event time. Raise the topic's `retention.ms` with `leat topic alter`, "+
+			"or set `message.timestamp.type=LogAppendTime`. If the results are already gone, reprocess their input.")
+	MisplacedKeys = define("misplaced-keys", Warning, "Topic {subject} has keys in unexpected partitions", "",
+		"A producer uses a different partitioner, so joins miss matches or a key's state is split between tasks. "+
+			"Add `PartitionedBy` to the topic's `From`. If the producers don't all use the same partitioner, pass `topology.OtherHash`. "+
+			"The deploy will rebuild the affected stores. Check it with `--plan` first, because an affected table may need a new output topic.")
+	ImplausibleTime = define("implausible-time", Warning, "Source {subject} has implausible event times", "",
+		"Correct the producer or the `EventTime` function. If you change the function, raise the `Version` of the downstream windows and joins to rebuild them.")
+	SkippedWindows = define("skipped-windows", Warning, "Operator {subject} emits no results for its open windows in {count}", "task",
+		"A reset, a restore or a rebuild lacked some of their input. Results will resume with the first complete window. "+
+			"If a deleted record with a wrong clock has put that far in the future, let the app catch up, and then reset it.")
+	StuckTime = define("stuck-time", Warning, "Event time has stopped advancing for {subject} in {count}", "partition",
+		"No windows are closing. Check `EventTime` and the producer's clock. If a partition receives no records, lower `IdleTimeout`. "+
+			"For a rollup, check that samples are arriving.")
+	SetAsideEvents = define("set-aside-events", Warning, "Topic {subject} lacks events that a process has set aside in {count}", "file",
+		"Copy the files from `set-aside` in the state directory. After a restore from a backup, they hold the events that were recorded "+
+			"after the restored instant, and the app needs no repair. Otherwise, stop the app and pass the files to `--import-events`. "+
+			"If their keys have recorded other events since, the import is refused, and you must send the commands again with new IDs. "+
+			"Remove the files afterwards, or at once if you have given up these events on purpose.")
+	LostRecords = define("lost-records", Warning, "The app could not read {count} of topic {subject}", "offset",
+		"Check the topic's retention and the brokers' logs. If the app was rereading the records after a reset or a restore, "+
+			"their windows keep their earlier results. Otherwise, produce the records again if you still have them.")
+	MissedDeletions = define("missed-deletions", Warning, "The app may have missed deletions in topic {subject}", "",
+		"Keys that were deleted while the app was stopped may still be in its tables and outputs. Rebuild those tables by raising their `Version`. "+
+			"If the deploy is refused because a downstream store needs the compacted records, follow the advice in the refusal. "+
+			"Then raise the topic's `delete.retention.ms` above your longest outage.")
+	DriftedState = define("drifted-state", Warning, "Entity {subject} has a state that differs from its events", "",
+		"An event handler or an upgrade was changed without a new `Version`, or depends on the clock, random numbers, a global variable or the order of a map. "+
+			"Remove any such dependency. Then raise the entity's `Version` and deploy, which recomputes all states. "+
+			"Past decisions stand, so review those that used the named field. Only a sample is checked, so other keys may be affected too.")
+	ParkedMessages = define("parked-messages", Warning, "Entity {subject} has {count}", "parked message",
+		"The affected keys won't accept commands until you deploy a fix. `leat entity parked` lists the messages, and `leat entity discard` drops one.")
+	FailingCalls = define("failing-calls", Warning, "Entity {subject} has {count}", "failing call",
+		"Check the service that the entity calls. `leat entity parked` lists the calls, and `leat entity discard` drops one. "+
+			"If the call polls until something is ready, return a result instead of an error, and set a timeout for the next attempt.")
+	DeadLetters = define("dead-letters", Warning, "Topic {subject} has {count}", "waiting dead letter",
+		"Fix the cause, then reprocess the dead letters in the console or with `leat app redrive`. Add `--discard` to drop them instead. "+
+			"Input that a source has rejected can't be reprocessed: read it with `leat consume`, and send it to the source again in corrected form, "+
+			"for example as a new row. Then discard its dead letters, after you have reprocessed any others.")
+	UncountedDeadLetters = define("uncounted-dead-letters", Warning, "The app isn't allowed to count its dead letters in topic {subject}", "",
+		"Allow the app to read the topic. `leat topology acls` prints the permissions that it needs.")
+	SkippedRecords = define("skipped-records", Warning, "Operator {subject} has skipped {count} after errors", "record",
+		"Fix the cause of the error. Use `DeadLetter` to keep such records. If they are meant to be dropped, add the problem to `Config.ExpectedProblems`.")
+	RecordsLackKey = define("records-without-key", Warning, "Operator {subject} has dropped {count} without a key", "record",
+		"Set a key in the producer, or use `GroupBy`.")
+	LateSamples = define("late-samples", Warning, "Rollup {subject} has received {count}", "late sample",
+		"If a sender pauses, increase `grace`. If it was already behind when it paused, increase `silence`. If it is far behind, increase `max_delay`.")
+	CollidingSamples = define("colliding-samples", Warning, "Rollup {subject} has dropped {count} that conflicted with others in the same series", "sample",
+		"Give each sender a unique label, such as `instance`. For replicas, set `replica_label` and check their clocks. "+
+			"If there is only one sender, make it send one request at a time. If the series isn't a counter, use other outputs.")
+	RefusedSamples = define("refused-samples", Warning, "Rollup {subject} has refused {count}", "sample",
+		"Correct the sender, or raise the limit that the problem's detail names.")
+	DoubtfulRule = define("doubtful-rule", Warning, "Rollup rule {subject} doesn't fit the incoming series", "",
+		"Correct the rule or the sender. The problem's detail describes the mismatch.")
+	PausedTasks = define("paused-tasks", Hint, "The program has paused {count}", "task",
+		"To continue, call `App.Resume` or restart the process.")
+	OtherVersion = define("other-version", Hint, "A process has no tasks, because another version runs the app", "",
+		"This is normal during a deploy. Otherwise, stop one of the two versions. `leat app describe` shows which version has the tasks.")
+	AwaitedProducers = define("awaited-producers", Hint, "The app is waiting for the producers of topic {subject} to leave a silent broker", "",
+		"Joins, windows and timers will continue by themselves. To shorten such waits, lower the producers' timeouts, and then `Config.FailoverTimeout`.")
+	LateRecords = define("late-records", Hint, "Operator {subject} has dropped {count}", "late record",
+		"Increase `Grace`, or handle the records with `Late`. If their partition had been idle, increase `IdleTimeout`. For a versioned table, keep a longer history. "+
+			"If the records are far behind, check the producers' clocks. If a record from the future made them late, reject such records with `MaxAhead`.")
+	OutOfOrder = define("out-of-order", Hint, "Topic {subject} has delivered {count} out of order", "record",
+		"The records were processed, but a replay may give different results. If their producer is slow, increase `Config.OrderDelay`. "+
+			"If a table is newer than its stream, use `LoadFirst`. If another app writes the topic, check whether one of its processes was stuck.")
+	Disorder = define("disorder", Hint, "Operator {subject} has received {count} out of timestamp order", "record",
+		"Add `Disorder` to the source, or increase its bound. If several apps write to the topic, give each app its own topic.")
+	UnmatchedRecords = define("unmatched-records", Hint, "Operator {subject} has dropped {count} without a matching row", "record",
+		"Let the join wait longer, or handle its stream of unmatched records.")
+	EarlyLookups = define("early-lookups", Hint, "Join {subject} has processed {count} before the first row of its table", "record",
+		"The table's rows are newer than these records. If the rows also apply to older records, read them with `LoadFirst` into an unversioned table. "+
+			"Then run `leat app reset`, which will process all input again. `LoadFirst` has no effect on a topic that the app has already read, not even in a rebuild.")
+	UnseenField = define("unseen-field", Hint, "Recent records of topic {subject} lack a field, which may be optional or renamed", "",
+		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. Otherwise correct the tag or the producer. "+
+			"To be alerted when a field is missing, add a filter that requires it, with a `PassedAtLeast` expectation.")
+	UnmatchedRule = define("unmatched-rule", Hint, "Rollup rule {subject} matches no series", "",
+		"This is normal for a rule about rare events, such as errors. Otherwise, correct the rule or the sender. "+
+			"To be alerted when the rule has no results, declare a `RecordsEvery` expectation, or use `absent_over_time` in Prometheus.")
+	DelayedRollup = define("delayed-rollup", Hint, "Rollup {subject} is holding back results for a sender that is more than five minutes behind", "",
+		"This is normal while a sender catches up. Otherwise, correct the sender's clock or lower `max_delay`.")
+	RefoldedState = define("refolded-state", Hint, "Entity {subject} has to fold events again instead of using a cached state", "",
+		"The results are right, but keys with long histories will be slow. A table of `States` stops if it needs more than 4 MiB of one key's events. "+
+			"The problem's detail names the field or handler, and what to change. If you change an event handler, raise the entity's `Version`.")
+	SlowDiskReads = define("slow-disk-reads", Hint, "Disk reads are limiting a process", "",
+		"Its state doesn't fit in the page cache. If the app can't keep up, raise the container's memory limit without raising `MemoryBytes`, "+
+			"put `StateDir` on a local SSD, or run more processes.")
+	HotKeyProblem = define("hot-key", Hint, "Operator {subject} has a hot key", "",
+		"One task processes all of a key's records, so more processes won't help. If the app can't keep up, choose a finer key or aggregate in two steps.")
+)
 
 // Explain prepares problems for display, most urgent first. If several tasks or processes report the same kind and
 // subject, it merges their reports.
