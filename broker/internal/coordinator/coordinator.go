@@ -7,10 +7,6 @@ import (
 
 // Check for these errors with errors.Is.
 var (
-	// ErrNotCoordinator means that this node does not lead the partition.
-	ErrNotCoordinator = errors.New("coordinator: this node does not lead the partition")
-	// ErrLoading means that the partition is still being loaded.
-	ErrLoading = errors.New("coordinator: the partition is being loaded")
 	// ErrTransactionEnded is passed to Result.Done if one of the producer's transactions ended between verification and
 	// the append. Nothing was appended. The caller can verify the transaction again and retry.
 	ErrTransactionEnded = errors.New("coordinator: another transaction of the producer ended after this one was verified")

@@ -32,8 +32,8 @@
 //   - Done functions run in event order, even for results without records. A response sent from Done therefore never
 //     reveals a record that could still be lost.
 //   - A shard serves no requests until it has replayed everything that was in the log when this node became leader.
-//     Meanwhile, Do returns [ErrLoading]. Stopping at the high watermark wouldn't be enough, because a new leader's
-//     high watermark can lag behind records that the previous leader acknowledged.
+//     Meanwhile, Do returns COORDINATOR_LOAD_IN_PROGRESS. Stopping at the high watermark wouldn't be enough, because a
+//     new leader's high watermark can lag behind records that the previous leader acknowledged.
 //   - After a failed append, the shard is discarded, because its memory reflects a record that may not be in the log.
 //     It appends nothing more, so the log has no gap. Results that depend on the record fail too, and the runtime
 //     loads a fresh shard.

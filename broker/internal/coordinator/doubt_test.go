@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 // If a deadline's records can't be written, the deadline must fire again after the shard reloads. Otherwise expired
@@ -14,7 +16,7 @@ func TestWhatIsDueOutlivesARefusal(t *testing.T) {
 	b.expect("deadline", b.write("deadline", 1010), "ok")
 	b.log.failing = errors.New("too few replicas")
 	b.advance(10 * time.Second)
-	b.expect("while nothing can be written", b.read("rang"), ErrNotCoordinator.Error())
+	b.expect("while nothing can be written", b.read("rang"), kerr.NotCoordinator.Error())
 	b.log.failing = nil
 	b.advance(maxReloadPause)
 	b.expect("rang", b.read("deadline"), "0 false")

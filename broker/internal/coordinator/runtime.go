@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 )
@@ -29,14 +31,9 @@ const (
 	recordOverhead = 40
 )
 
-// Config configures a [Runtime]. All fields except MaxBatch and Logger are required.
+// Config configures a [Runtime]. All fields except Wait, MaxBatch and Logger are required.
 type Config struct {
-	// Now returns the current time.
-	Now func() time.Time
-	// AfterFunc calls f once after d, like time.AfterFunc, unless stop is called before.
-	AfterFunc func(d time.Duration, f func()) (stop func())
-	// Go starts a goroutine.
-	Go func(f func())
+	scheduling.Runtime
 	// NewShard returns an empty shard.
 	NewShard func(partition int32) Shard
 	// MaxBatch is the largest record batch that the logs accept, in bytes. Default: Kafka's default
@@ -72,7 +69,7 @@ type host struct {
 	gone    bool  // the leadership has ended or the log failed
 	failed  error // why the log failed; results that depend on the state must fail too
 	reloads int   // consecutive reloads after failed appends
-	stop    func()
+	stop    func() bool
 	alarm   time.Time
 	builder *record.Builder
 	charges chargeCodec
@@ -101,7 +98,7 @@ func (r *Runtime) newHost(partition, epoch int32, log Log) *host {
 }
 
 // Lead is called when this node leads the partition in an epoch. The partition is loaded on another
-// goroutine. Until then, Do returns ErrLoading.
+// goroutine. Until then, Do returns COORDINATOR_LOAD_IN_PROGRESS.
 func (r *Runtime) Lead(partition, epoch int32, log Log) {
 	r.mu.Lock()
 	old := r.hosts[partition]
@@ -172,20 +169,20 @@ func (r *Runtime) Loading(patience time.Duration) bool {
 	return false
 }
 
-// Do runs an event on the shard of a partition. If it returns ErrNotCoordinator or ErrLoading, the
+// Do runs an event on the shard of a partition. If it returns NOT_COORDINATOR or COORDINATOR_LOAD_IN_PROGRESS, the
 // event did not run. Otherwise the runtime handles its result.
-func (r *Runtime) Do(partition int32, event func(shard Shard, now time.Time) Result) error {
+func (r *Runtime) Do(partition int32, event func(shard Shard, now time.Time) Result) *kerr.Error {
 	h := r.host(partition)
 	if h == nil {
-		return fmt.Errorf("%w: partition %d", ErrNotCoordinator, partition)
+		return kerr.NotCoordinator
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
 	case h.gone:
-		return fmt.Errorf("%w: partition %d", ErrNotCoordinator, partition)
+		return kerr.NotCoordinator
 	case !h.loaded:
-		return fmt.Errorf("%w: partition %d", ErrLoading, partition)
+		return kerr.CoordinatorLoadInProgress
 	}
 	h.replayMarkers()
 	h.take(event(h.shard, r.cfg.Now()))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 )
@@ -144,10 +145,13 @@ func newBench(t *testing.T) *bench {
 	b.runtime = NewRuntime(Config{
 		Now: func() time.Time { return b.now },
 		Go:  func(f func()) { b.queue = append(b.queue, f) },
-		AfterFunc: func(d time.Duration, f func()) func() {
+		AfterFunc: func(d time.Duration, f func()) func() bool {
 			timer := &benchTimer{b.now.Add(d), f}
 			b.timers = append(b.timers, timer)
-			return func() { b.timers = slices.DeleteFunc(b.timers, func(x *benchTimer) bool { return x == timer }) }
+			return func() bool {
+				b.timers = slices.DeleteFunc(b.timers, func(x *benchTimer) bool { return x == timer })
+				return true
+			}
 		},
 		NewShard: func(int32) Shard { return &register{values: map[string]int{}, unloaded: &b.unloaded} },
 		MaxBatch: 2000, Logger: zerolog.Nop(),
@@ -243,9 +247,9 @@ func (b *bench) expect(what string, a *answer, want string) {
 
 func TestOutcomesWaitForTheCommit(t *testing.T) {
 	b := newBench(t)
-	b.expect("before leading", b.read("x"), ErrNotCoordinator.Error())
+	b.expect("before leading", b.read("x"), kerr.NotCoordinator.Error())
 	b.runtime.Lead(3, 1, b.log)
-	if err := b.runtime.Do(3, nil); !errors.Is(err, ErrLoading) {
+	if err := b.runtime.Do(3, nil); !errors.Is(err, kerr.CoordinatorLoadInProgress) {
 		t.Fatalf("while loading: %v", err)
 	}
 	b.drain()
@@ -268,14 +272,14 @@ func TestOutcomesWaitForTheCommit(t *testing.T) {
 	if b.unloaded != 1 {
 		t.Fatalf("unloaded %d times", b.unloaded)
 	}
-	b.expect("after resigning", b.read("x"), ErrNotCoordinator.Error())
+	b.expect("after resigning", b.read("x"), kerr.NotCoordinator.Error())
 	b.lead(2)
 	b.expect("loaded again", b.read("x"), "2 true")
 	b.runtime.Lead(3, 2, b.log) // the same leadership
 	b.expect("still loaded", b.read("x"), "2 true")
 	b.runtime.Close()
 	b.runtime.Lead(3, 3, b.log)
-	b.expect("after closing", b.read("x"), ErrNotCoordinator.Error())
+	b.expect("after closing", b.read("x"), kerr.NotCoordinator.Error())
 }
 
 func TestAFailedAppendTakesTheStateBack(t *testing.T) {
@@ -317,9 +321,9 @@ func TestLoadingWaitsForTheTailToBeCommitted(t *testing.T) {
 	b.log.hold = true
 	b.write("x", 2)
 	b.lead(2) // the log's end is not committed
-	b.expect("tail not committed", b.read("x"), ErrLoading.Error())
+	b.expect("tail not committed", b.read("x"), kerr.CoordinatorLoadInProgress.Error())
 	b.advance(tailPoll)
-	b.expect("tail still not committed", b.read("x"), ErrLoading.Error())
+	b.expect("tail still not committed", b.read("x"), kerr.CoordinatorLoadInProgress.Error())
 	b.log.commit()
 	b.advance(tailPoll)
 	b.expect("tail committed", b.read("x"), "2 true")
@@ -384,7 +388,7 @@ func TestARecordThatCannotBeReplayed(t *testing.T) {
 	builder.Append(0, []byte("poison"), nil, nil)
 	b.log.Append(builder.Build(nil), func(error) {})
 	b.lead(2)
-	b.expect("damaged log", b.read("x"), ErrNotCoordinator.Error())
+	b.expect("damaged log", b.read("x"), kerr.NotCoordinator.Error())
 }
 
 // TestConcurrentEvents counts from many goroutines while the leadership comes
@@ -394,7 +398,7 @@ func TestConcurrentEvents(t *testing.T) {
 	var unloaded int
 	runtime := NewRuntime(Config{
 		Now: time.Now, Go: func(f func()) { go f() },
-		AfterFunc: func(d time.Duration, f func()) func() { timer := time.AfterFunc(d, f); return func() { timer.Stop() } },
+		AfterFunc: func(d time.Duration, f func()) func() bool { return time.AfterFunc(d, f).Stop },
 		NewShard:  func(int32) Shard { return &register{values: map[string]int{}, unloaded: &unloaded} }, Logger: zerolog.Nop(),
 	})
 	defer runtime.Close()

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"errors"
 	"time"
 	"unicode/utf16"
 
@@ -25,14 +24,7 @@ func (r Router[S]) Home(id string) (int32, *kerr.Error) {
 
 // On runs an event on a partition's shard. It returns an error if the shard isn't available on this node.
 func (r Router[S]) On(partition int32, event func(shard S, now time.Time) Result) *kerr.Error {
-	err := r.Do(partition, func(shard Shard, now time.Time) Result { return event(shard.(S), now) })
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, ErrLoading):
-		return kerr.CoordinatorLoadInProgress
-	}
-	return kerr.NotCoordinator
+	return r.Do(partition, func(shard Shard, now time.Time) Result { return event(shard.(S), now) })
 }
 
 // For runs an event on the shard of a group or a transactional ID. If that isn't available on this node, it calls
@@ -70,4 +62,12 @@ func PartitionFor(id string, partitions int32) int32 {
 		return 0
 	}
 	return max(hash, -hash) % partitions
+}
+
+// Fenced translates PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for old clients, which don't know the newer code.
+func Fenced(err *kerr.Error, old bool) *kerr.Error {
+	if err == kerr.ProducerFenced && old {
+		return kerr.InvalidProducerEpoch
+	}
+	return err
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/internal/kafka/record"
 )
@@ -19,11 +21,11 @@ type marker struct {
 
 // TransactionState reports whether a producer has an open transaction in a partition at the given epoch. It also
 // returns how many of the producer's transactions have ended there, for use in Transaction.Ended. It returns
-// ErrNotCoordinator if this node doesn't lead the partition.
-func (r *Runtime) TransactionState(partition int32, producerID int64, epoch int16) (open bool, ended uint32, err error) {
+// NOT_COORDINATOR if this node doesn't lead the partition.
+func (r *Runtime) TransactionState(partition int32, producerID int64, epoch int16) (open bool, ended uint32, err *kerr.Error) {
 	h := r.host(partition)
 	if h == nil {
-		return false, 0, fmt.Errorf("%w: partition %d", ErrNotCoordinator, partition)
+		return false, 0, kerr.NotCoordinator
 	}
 	open, ended = h.log.TransactionState(producerID, epoch)
 	return open, ended, nil

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/leatlog/leat/broker/internal/log/storage"
 )
 
@@ -149,7 +151,7 @@ func TestTransactionsNeedWhoKnowsThem(t *testing.T) {
 	b.expect("a plain shard", b.do(func(*register) Result {
 		return Result{Records: []Record{set("a", 1)}, Transaction: &Transaction{ProducerID: 7}}
 	}), "does not support transactions")
-	if _, _, err := b.runtime.TransactionState(9, 7, 0); !errors.Is(err, ErrNotCoordinator) {
+	if _, _, err := b.runtime.TransactionState(9, 7, 0); !errors.Is(err, kerr.NotCoordinator) {
 		t.Errorf("state of a partition led elsewhere: %v", err)
 	}
 	b.expect("it goes on", b.write("a", 2), "ok")

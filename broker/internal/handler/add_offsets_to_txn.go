@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -12,11 +13,8 @@ import (
 // to a transaction (KIP-98). The topic is created if it does not exist.
 func addOffsetsToTxn(h *Handler, request *wire.Request, body *kmsg.AddOffsetsToTxnRequest, respond wire.Responder) {
 	answer := func(err *kerr.Error) {
-		if err == kerr.ProducerFenced && body.Version < 2 {
-			err = kerr.InvalidProducerEpoch
-		}
 		out := body.ResponseKind().(*kmsg.AddOffsetsToTxnResponse)
-		out.ErrorCode = wire.Code(err)
+		out.ErrorCode = wire.Code(coordinator.Fenced(err, body.Version < 2))
 		respond(wire.Response{Body: out})
 	}
 	topic, ok := h.Image().Topic(metadata.OffsetsTopic)
@@ -27,7 +25,7 @@ func addOffsetsToTxn(h *Handler, request *wire.Request, body *kmsg.AddOffsetsToT
 		// No group has been used yet. Create the offsets topic and make the client retry.
 		h.createInternalTopic(request, metadata.OffsetsTopic, func() { answer(kerr.CoordinatorNotAvailable) })
 	default:
-		partition := h.Groups.PartitionFor(body.Group, int32(len(topic.Partitions)))
+		partition := coordinator.PartitionFor(body.Group, int32(len(topic.Partitions)))
 		h.Transactions.AddPartitions(&kmsg.AddPartitionsToTxnRequestTransaction{TransactionalID: body.TransactionalID, ProducerID: body.ProducerID, ProducerEpoch: body.ProducerEpoch,
 			Topics: []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: metadata.OffsetsTopic, Partitions: []int32{partition}}}}, false, answer)
 	}

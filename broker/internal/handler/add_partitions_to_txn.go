@@ -1,9 +1,12 @@
 package handler
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/broker/internal/workqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
@@ -20,9 +23,7 @@ func addPartitionsToTxn(h *Handler, _ *wire.Request, body *kmsg.AddPartitionsToT
 		}
 		one := kmsg.AddPartitionsToTxnRequestTransaction{TransactionalID: body.TransactionalID, ProducerID: body.ProducerID, ProducerEpoch: body.ProducerEpoch, Topics: topics}
 		h.enlist(&one, body.Version, func(err *kerr.Error, each []*kerr.Error) {
-			if err == kerr.ProducerFenced && body.Version < 2 {
-				err = kerr.InvalidProducerEpoch
-			}
+			err = coordinator.Fenced(err, body.Version < 2)
 			for _, t := range enlistedTopics(&one, err, each) {
 				topic := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
 				for _, p := range t.Partitions {
@@ -50,8 +51,19 @@ func addPartitionsToTxn(h *Handler, _ *wire.Request, body *kmsg.AddPartitionsToT
 // enlist adds partitions to a transaction or verifies them. If one of them does not exist, none is
 // added.
 func (h *Handler) enlist(r *kmsg.AddPartitionsToTxnRequestTransaction, version int16, done func(err *kerr.Error, each []*kerr.Error)) {
+	if r.TransactionalID == "" {
+		done(kerr.InvalidRequest, nil)
+		return
+	}
 	if r.VerifyOnly { // verifying adds nothing, so skip the check that the topics exist
-		h.enlistIn(r, version, h.Image(), done)
+		h.Transactions.VerifyPartitions(r, func(err *kerr.Error, each []*kerr.Error) {
+			for i := range each {
+				if each[i] == kerr.TransactionAbortable && version < 5 {
+					each[i] = kerr.InvalidTxnState
+				}
+			}
+			done(err, each)
+		})
 		return
 	}
 	wanted := make([]wantedTopic, len(r.Topics))
@@ -61,40 +73,21 @@ func (h *Handler) enlist(r *kmsg.AddPartitionsToTxnRequestTransaction, version i
 			wanted[i].highest = max(wanted[i].highest, p)
 		}
 	}
-	h.whenKnown(wanted, func(image *metadata.Image) { h.enlistIn(r, version, image, done) })
-}
-
-func (h *Handler) enlistIn(r *kmsg.AddPartitionsToTxnRequestTransaction, version int16, image *metadata.Image, done func(err *kerr.Error, each []*kerr.Error)) {
-	var each []*kerr.Error
-	unknown := false
-	for i := range r.Topics {
-		topic, _ := image.Topic(r.Topics[i].Topic)
-		for _, p := range r.Topics[i].Partitions {
-			if topic.Partition(p) != nil {
-				each = append(each, kerr.OperationNotAttempted)
-				continue
+	h.whenKnown(wanted, func(image *metadata.Image) {
+		var each []*kerr.Error
+		for p := range metadata.Flatten(r.Topics) {
+			err := kerr.OperationNotAttempted
+			if topic, _ := image.Topic(p.Topic); topic.Partition(p.Partition) == nil {
+				err = kerr.UnknownTopicOrPartition
 			}
-			each = append(each, kerr.UnknownTopicOrPartition)
-			unknown = true
+			each = append(each, err)
 		}
-	}
-	switch {
-	case r.TransactionalID == "":
-		done(kerr.InvalidRequest, nil)
-	case unknown && !r.VerifyOnly:
-		done(nil, each)
-	case r.VerifyOnly:
-		h.Transactions.VerifyPartitions(r, func(err *kerr.Error, each []*kerr.Error) {
-			for i := range each {
-				if each[i] == kerr.TransactionAbortable && version < 5 {
-					each[i] = kerr.InvalidTxnState
-				}
-			}
-			done(err, each)
-		})
-	default:
+		if slices.Contains(each, kerr.UnknownTopicOrPartition) {
+			done(nil, each)
+			return
+		}
 		h.Transactions.AddPartitions(r, version >= 4, func(err *kerr.Error) { done(err, nil) })
-	}
+	})
 }
 
 // enlistedTopics builds the per-partition results of a response. If err is set, it applies to every partition.

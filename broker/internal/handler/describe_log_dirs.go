@@ -70,13 +70,8 @@ func (h *Handler) checkLogs(request *wire.Request, body *kmsg.DescribeLogDirsReq
 }
 
 // askedLogs returns the partitions that a request names, without repetitions.
-func askedLogs(body *kmsg.DescribeLogDirsRequest) (partitions []metadata.TopicPartition) {
-	for _, t := range body.Topics {
-		for _, p := range t.Partitions {
-			partitions = append(partitions, metadata.TopicPartition{Topic: t.Topic, Partition: p})
-		}
-	}
-	return slices.DeleteFunc(partitions, seen[metadata.TopicPartition]{}.again)
+func askedLogs(body *kmsg.DescribeLogDirsRequest) []metadata.TopicPartition {
+	return slices.DeleteFunc(slices.Collect(metadata.Flatten(body.Topics)), seen[metadata.TopicPartition]{}.again)
 }
 
 func describeDir(from *LogDir, wanted map[metadata.TopicPartition]bool) kmsg.DescribeLogDirsResponseDir {

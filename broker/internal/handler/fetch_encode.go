@@ -115,39 +115,29 @@ func appendAborted(dst []byte, flexible bool, item *fetchItem) []byte {
 // leader (tag 1). Followers may also get [partition.RemovalsTag] and [partition.ProducersTag].
 func appendFetchPartitionTags(dst []byte, version int16, item *fetchItem) []byte {
 	r := &item.result
-	diverges := r.Err == nil && r.DivergingEpoch >= 0
-	moved := version >= 16 && movedLeader(r.Err)
-	n := 0
-	if diverges {
-		n++
-	}
-	if moved {
-		n++
-	}
-	if r.Incomplete {
-		n++
-	}
-	if r.Producers != nil {
-		n++
-	}
-	dst = append(dst, byte(n))
-	if diverges {
+	count := len(dst) // position of the number of tags
+	dst = append(dst, 0)
+	if diverges := r.Err == nil && r.DivergingEpoch >= 0; diverges {
+		dst[count]++
 		dst = append(dst, 0, 13) // tag, size
 		dst = kbin.AppendInt32(dst, r.DivergingEpoch)
 		dst = kbin.AppendInt64(dst, r.DivergingEnd)
 		dst = append(dst, 0)
 	}
-	if moved {
+	if version >= 16 && movedLeader(r.Err) {
+		dst[count]++
 		dst = append(dst, 1, 9)
 		dst = kbin.AppendInt32(dst, item.leaderID)
 		dst = kbin.AppendInt32(dst, r.LeaderEpoch)
 		dst = append(dst, 0)
 	}
 	if r.Incomplete {
+		dst[count]++
 		dst = append(dst, partition.RemovalsTag, 8)
 		dst = kbin.AppendInt64(dst, r.Removals)
 	}
 	if r.Producers != nil {
+		dst[count]++
 		dst = append(dst, partition.ProducersTag)
 		dst = binary.AppendUvarint(dst, uint64(len(r.Producers)))
 		dst = append(dst, r.Producers...)

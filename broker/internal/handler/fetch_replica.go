@@ -54,11 +54,6 @@ type followerSessions struct {
 	lastID   int32
 }
 
-type followerKey struct {
-	topic     [16]byte
-	partition int32
-}
-
 // followerSession is one follower's fetch session. Lock order: serving, then a partition's lock, then mu.
 type followerSession struct {
 	h           *Handler
@@ -69,7 +64,7 @@ type followerSession struct {
 
 	serving sync.Mutex // held while a fetch is served
 	epoch   int32      // expected in the next fetch
-	items   map[followerKey]*followerItem
+	items   map[fetchKey]*followerItem
 	closed  bool
 
 	mu     sync.Mutex
@@ -183,7 +178,7 @@ func (f *followerSessions) session(ctx context.Context, body *kmsg.FetchRequest)
 	}
 	for f.lastID = max(f.lastID+1, 1); f.sessions[f.lastID] != nil; f.lastID = max(f.lastID+1, 1) {
 	}
-	s = &followerSession{h: f.h, id: f.lastID, follower: body.ReplicaState.ID, items: map[followerKey]*followerItem{}}
+	s = &followerSession{h: f.h, id: f.lastID, follower: body.ReplicaState.ID, items: map[fetchKey]*followerItem{}}
 	f.sessions[s.id] = s
 	s.detach = context.AfterFunc(ctx, func() { f.drop(s) })
 	return s, replaced, nil
@@ -221,7 +216,7 @@ func (s *followerSession) update(body *kmsg.FetchRequest) {
 		t := &body.Topics[i]
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			key := followerKey{t.TopicID, p.Partition}
+			key := fetchKey{id: t.TopicID, partition: p.Partition}
 			item := s.items[key]
 			if item == nil {
 				item = &followerItem{session: s, told: -1}
@@ -230,7 +225,7 @@ func (s *followerSession) update(body *kmsg.FetchRequest) {
 			if item.fetch.currentLeaderEpoch != p.CurrentLeaderEpoch {
 				item.unregister()
 			}
-			item.fetch = fetchItem{fetchKey: fetchKey{id: t.TopicID, partition: p.Partition}, offset: p.FetchOffset, maxBytes: p.PartitionMaxBytes,
+			item.fetch = fetchItem{fetchKey: key, offset: p.FetchOffset, maxBytes: p.PartitionMaxBytes,
 				currentLeaderEpoch: p.CurrentLeaderEpoch, lastFetchedEpoch: p.LastFetchedEpoch, follower: true}
 			item.start = p.LogStartOffset
 			item.toldStart = false
@@ -242,7 +237,7 @@ func (s *followerSession) update(body *kmsg.FetchRequest) {
 	for i := range body.ForgottenTopics {
 		t := &body.ForgottenTopics[i]
 		for _, p := range t.Partitions {
-			key := followerKey{t.TopicID, p}
+			key := fetchKey{id: t.TopicID, partition: p}
 			if item := s.items[key]; item != nil {
 				item.unregister()
 				item.awaiting = true // makes serve skip the item if it is still queued in s.dirty

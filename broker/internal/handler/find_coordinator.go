@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -89,7 +90,7 @@ func (h *Handler) coordinator(kind int8, key, listener string) kmsg.FindCoordina
 	if !ok || len(topic.Partitions) == 0 {
 		return fail(kerr.CoordinatorNotAvailable, "the controller has not created "+name+" yet")
 	}
-	p := &topic.Partitions[h.Groups.PartitionFor(key, int32(len(topic.Partitions)))]
+	p := &topic.Partitions[coordinator.PartitionFor(key, int32(len(topic.Partitions)))]
 	if b, ok := image.Broker(p.Leader); ok && !b.Fenced {
 		if e, ok := endpointOf(b, listener); ok {
 			out.NodeID = e.NodeID

@@ -35,8 +35,6 @@ type Groups interface {
 	DeleteGroups(r *kmsg.DeleteGroupsRequest, respond func(*kmsg.DeleteGroupsResponse))
 	// Admit applies max.group.bytes to a request that can enlarge a group. It returns the error for the client, or nil.
 	Admit(group string, client wire.Client, clientID string, r kmsg.Request) *kerr.Error
-	// PartitionFor returns the partition of `__consumer_offsets` for a group.
-	PartitionFor(group string, partitions int32) int32
 }
 
 // bodyOf adapts a Responder to a callback that takes a concrete response type.

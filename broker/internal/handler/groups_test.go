@@ -21,10 +21,6 @@ type fakeGroups struct {
 	commits int
 }
 
-func (*fakeGroups) PartitionFor(group string, partitions int32) int32 {
-	return int32(len(group)) % partitions
-}
-
 func (*fakeGroups) Admit(string, wire.Client, string, kmsg.Request) *kerr.Error { return nil }
 
 func (*fakeGroups) JoinGroup(r *kmsg.JoinGroupRequest, clientID, clientHost string, respond func(*kmsg.JoinGroupResponse)) {

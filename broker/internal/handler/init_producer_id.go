@@ -1,7 +1,6 @@
 package handler
 
 import (
-	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -58,7 +57,9 @@ type ProducerIDs struct {
 func (p *ProducerIDs) Next(done func(int64, *kerr.Error)) {
 	p.mu.Lock()
 	if p.left > 0 {
-		id := p.take()
+		id := p.first
+		p.first++
+		p.left--
 		p.mu.Unlock()
 		done(id, nil)
 		return
@@ -76,48 +77,29 @@ func (p *ProducerIDs) Next(done func(int64, *kerr.Error)) {
 	}
 }
 
-func (p *ProducerIDs) take() int64 {
-	id := p.first
-	p.first++
-	p.left--
-	return id
-}
-
-// ask requests a block of IDs from the controller and serves the waiting callers. If the block runs out, it asks
-// again.
+// ask requests a block of IDs from the controller. The waiting callers then call Next again, which asks for another
+// block if this one runs out.
 func (p *ProducerIDs) ask() {
 	request := kmsg.NewPtrAllocateProducerIDsRequest()
 	request.BrokerID = p.NodeID
 	request.BrokerEpoch = p.Epoch()
 	p.Controller.Decide(request, func(response kmsg.Response) {
 		block := response.(*kmsg.AllocateProducerIDsResponse)
-		var err *kerr.Error
-		if block.ErrorCode != 0 || block.ProducerIDLen <= 0 {
-			err = kerr.CoordinatorLoadInProgress // as in Kafka, so that clients try again
-		}
+		granted := block.ErrorCode == 0 && block.ProducerIDLen > 0
 		p.mu.Lock()
-		served := p.waiting
-		ids := make([]int64, 0, len(served))
-		if err == nil {
+		waiting := p.waiting
+		p.waiting = nil
+		if granted {
 			p.first = block.ProducerIDStart
 			p.left = block.ProducerIDLen
-			served = served[:min(len(served), int(p.left))]
-			for range served {
-				ids = append(ids, p.take())
-			}
 		}
-		p.waiting = slices.Clone(p.waiting[len(served):])
-		again := len(p.waiting) > 0
 		p.mu.Unlock()
-		for i, done := range served {
-			if err != nil {
-				done(-1, err)
+		for _, done := range waiting {
+			if granted {
+				p.Next(done)
 			} else {
-				done(ids[i], nil)
+				done(-1, kerr.CoordinatorLoadInProgress) // as in Kafka, so that clients try again
 			}
-		}
-		if again {
-			p.ask()
 		}
 	})
 }

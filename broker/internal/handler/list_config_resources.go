@@ -13,49 +13,37 @@ import (
 // ListConfigResources (key 74), versions 0 and 1: KIP-1000, KIP-1142. This broker has no
 // configurations of client metrics.
 
-// Types of resources besides topics and brokers.
-const (
-	brokerLoggerResource  int8 = 8
-	clientMetricsResource int8 = 16
-	groupResource         int8 = 32
-)
-
 func listConfigResources(h *Handler, _ *wire.Request, body *kmsg.ListConfigResourcesRequest,
 	response *kmsg.ListConfigResourcesResponse) *kerr.Error {
-	topics, brokers := int8(kmsg.ConfigResourceTypeTopic), int8(kmsg.ConfigResourceTypeBroker)
-	supported := []int8{topics, brokers, brokerLoggerResource, clientMetricsResource, groupResource}
-	wanted := body.ResourceTypes
-	switch {
-	case body.Version == 0:
-		wanted = []int8{clientMetricsResource}
-	case len(wanted) == 0:
-		wanted = supported
-	}
+	supported := []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker,
+		kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig}
+	wanted := slices.DeleteFunc(body.ResourceTypes, seen[int8]{}.again) // empty for all
 	for _, kind := range wanted {
-		if !slices.Contains(supported, kind) {
+		if !slices.Contains(supported, kmsg.ConfigResourceType(kind)) {
 			return kerr.UnsupportedVersion
 		}
 	}
-	add := func(kind int8, name string) {
-		response.ConfigResources = append(response.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: kind})
+	if body.Version == 0 { // this version lists only client metrics
+		return nil
 	}
-	image := h.Image()
-	if slices.Contains(wanted, topics) {
-		for _, t := range image.Topics() {
-			add(topics, t.Name)
+	addIfWanted := func(kind kmsg.ConfigResourceType, name string) {
+		if len(wanted) == 0 || slices.Contains(wanted, int8(kind)) {
+			response.ConfigResources = append(response.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(kind)})
 		}
 	}
-	for _, kind := range []int8{brokers, brokerLoggerResource} {
+	image := h.Image()
+	for _, t := range image.Topics() {
+		addIfWanted(kmsg.ConfigResourceTypeTopic, t.Name)
+	}
+	for _, kind := range []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger} {
 		for _, b := range image.Brokers() {
-			if !b.Fenced && slices.Contains(wanted, kind) {
-				add(kind, strconv.Itoa(int(b.ID)))
+			if !b.Fenced {
+				addIfWanted(kind, strconv.Itoa(int(b.ID)))
 			}
 		}
 	}
-	if slices.Contains(wanted, groupResource) {
-		for _, id := range image.ConfiguredGroups() {
-			add(groupResource, id)
-		}
+	for _, id := range image.ConfiguredGroups() {
+		addIfWanted(kmsg.ConfigResourceTypeGroupConfig, id)
 	}
 	return nil
 }

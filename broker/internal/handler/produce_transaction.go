@@ -161,13 +161,11 @@ func (h *Handler) verify(batches unverified) {
 		first := group[0]
 		r := &kmsg.AddPartitionsToTxnRequestTransaction{TransactionalID: first.id, ProducerID: first.place.producerID,
 			ProducerEpoch: first.batch.ProducerEpoch(), VerifyOnly: !first.add}
+		var partitions []metadata.TopicPartition
 		for _, a := range group {
-			if n := len(r.Topics); n == 0 || r.Topics[n-1].Topic != a.topic {
-				r.Topics = append(r.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: a.topic})
-			}
-			last := &r.Topics[len(r.Topics)-1]
-			last.Partitions = append(last.Partitions, a.place.partition)
+			partitions = append(partitions, metadata.TopicPartition{Topic: a.topic, Partition: a.place.partition})
 		}
+		r.Topics = metadata.ByTopic[kmsg.AddPartitionsToTxnRequestTransactionTopic](partitions)
 		h.Transactions.Enlist(r, func(each []*kerr.Error) { h.verified(group, each) })
 	}
 }

@@ -187,11 +187,7 @@ func (n *Node) coordinate() {
 	n.Coordinators = service.New(service.Config{NodeID: n.ID, Image: n.Log.Image, Replica: func(topic metadata.UUID, partition int32) (*replica.Replica, *kerr.Error) {
 		return n.Replicas.Replica(topic, partition)
 	},
-		Now: n.cfg.Now, AfterFunc: func(d time.Duration, f func()) func() {
-			stop := n.cfg.AfterFunc(d, f)
-			return func() { stop() }
-		},
-		Go: n.cfg.Go, Ask: n.askNode,
+		Runtime: n.cfg.Runtime, Ask: n.askNode,
 		NewProducerID: n.ids.Next, Groups: groups, Transactions: n.cfg.Transactions, Logger: n.cfg.Logger})
 }
 

@@ -163,10 +163,8 @@ func (w *TransactionWatch) confirmedBy(coordinator int32, producers []int64) (co
 		if n.cfg.Now().UnixMilli() > t.StartTimestamp+int64(t.TimeoutMillis) {
 			continue // the coordinator should have aborted it
 		}
-		for _, topic := range t.Topics {
-			for _, p := range topic.Partitions {
-				confirmed = append(confirmed, membership{t.ProducerID, metadata.TopicPartition{Topic: topic.Topic, Partition: p}})
-			}
+		for p := range metadata.Flatten(t.Topics) {
+			confirmed = append(confirmed, membership{t.ProducerID, p})
 		}
 	}
 	return confirmed

@@ -61,7 +61,7 @@ func checkAssigned(rt *rapid.T, members []assignee, topics []assignedTopic, give
 		for p := range topic.partitions {
 			owners := 0
 			for i := range members {
-				if given[i].has(topic.id, p) {
+				if given[i].has(partitionID{topic.id, p}) {
 					owners++
 					if !slices.Contains(members[i].topics, t) {
 						rt.Fatalf("%s got a partition of topic %d that it does not read", members[i].id, t)
@@ -97,7 +97,7 @@ func checkEven(rt *rapid.T, members []assignee, topics []assignedTopic, given []
 		}
 	}
 	for i := range members {
-		kept, _ := members[i].previous.split(given[i])
+		kept, _ := members[i].previous.split(given[i].has)
 		if want := min(loadOf(members[i].previous), total/len(members)); same && loadOf(kept) < want {
 			rt.Fatalf("%s kept %d of %v, could keep %d", members[i].id, loadOf(kept), members[i].previous, want)
 		}

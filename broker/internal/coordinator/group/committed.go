@@ -57,12 +57,9 @@ func (s *Shard) eachAssigned(g *group, visit func(metadata.TopicPartition)) {
 	if g.consumer != nil {
 		image := s.cfg.Image()
 		for _, m := range g.consumer.members {
-			for id, partitions := range m.assigned {
-				topic, ok := image.TopicByID(id)
-				for _, p := range partitions {
-					if ok {
-						visit(metadata.TopicPartition{Topic: topic.Name, Partition: p})
-					}
+			for _, t := range m.assigned.described(image).TopicPartitions {
+				for _, p := range t.Partitions {
+					visit(metadata.TopicPartition{Topic: t.Topic, Partition: p})
 				}
 			}
 		}

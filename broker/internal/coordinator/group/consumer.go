@@ -3,7 +3,6 @@ package group
 import (
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
@@ -43,8 +42,8 @@ func (a assignment) equal(b assignment) bool {
 	return maps.EqualFunc(a, b, func(x, y []int32) bool { return slices.Equal(x, y) })
 }
 
-func (a assignment) has(topic metadata.UUID, partition int32) bool {
-	_, ok := slices.BinarySearch(a[topic], partition)
+func (a assignment) has(p partitionID) bool {
+	_, ok := slices.BinarySearch(a[p.topic], p.partition)
 	return ok
 }
 
@@ -57,29 +56,29 @@ func compareIDs(a, b metadata.UUID) int { return slices.Compare(a[:], b[:]) }
 
 // subsetOf reports whether b contains all partitions of a.
 func (a assignment) subsetOf(b assignment) bool {
-	for topic, partitions := range a {
-		for _, p := range partitions {
-			if !b.has(topic, p) {
-				return false
-			}
-		}
-	}
-	return true
+	_, rest := a.split(b.has)
+	return len(rest) == 0
 }
 
-// split divides a into the partitions that b contains and the rest.
-func (a assignment) split(b assignment) (both, rest assignment) {
-	both, rest = assignment{}, assignment{}
+// overlaps reports whether the two have a partition in common.
+func (a assignment) overlaps(b assignment) bool {
+	both, _ := a.split(b.has)
+	return len(both) > 0
+}
+
+// split divides a into the partitions that match and the rest.
+func (a assignment) split(matches func(partitionID) bool) (matching, rest assignment) {
+	matching, rest = assignment{}, assignment{}
 	for topic, partitions := range a {
 		for _, p := range partitions {
-			if b.has(topic, p) {
-				both[topic] = append(both[topic], p)
+			if matches(partitionID{topic, p}) {
+				matching[topic] = append(matching[topic], p)
 			} else {
 				rest[topic] = append(rest[topic], p)
 			}
 		}
 	}
-	return both, rest
+	return matching, rest
 }
 
 // union returns the union of a and b, which must be disjoint.
@@ -100,6 +99,14 @@ type partitionID struct {
 	partition int32
 }
 
+// owners maps each partition to the member that holds it, or has yet to revoke it.
+type owners map[partitionID]string
+
+func (o owners) has(p partitionID) bool {
+	_, ok := o[p]
+	return ok
+}
+
 // consumerMember is the durable state of a member of a consumer-protocol group. It is immutable: to change a member,
 // replace it with a modified copy.
 type consumerMember struct {
@@ -113,12 +120,17 @@ type consumerMember struct {
 	// classic is set if the member uses the classic protocol.
 	classic *classicMember
 
+	progress
+	// left is when a static member left with the intent to return. It is taken from the time of the member's record.
+	left time.Time
+}
+
+// progress says how far a member has come on the way to its target assignment. It is stored in a record of its own.
+type progress struct {
 	epoch, previousEpoch int32
 	state                memberState
 	assigned             assignment
 	revoking             assignment // partitions that the member must revoke
-	// left is when a static member left with the intent to return. It is taken from the time of the member's record.
-	left time.Time
 }
 
 // classicMember is additional state of a member that uses the classic protocol.
@@ -143,12 +155,6 @@ func (m *consumerMember) sameClassic(other *consumerMember) bool {
 	return a.sessionTimeout == b.sessionTimeout && (&member{protocols: a.protocols}).sameProtocols(b.protocols)
 }
 
-// sameAssignment reports whether the two have the same epochs, state and assignments.
-func (m *consumerMember) sameAssignment(other *consumerMember) bool {
-	return m.epoch == other.epoch && m.previousEpoch == other.previousEpoch && m.state == other.state &&
-		m.assigned.equal(other.assigned) && m.revoking.equal(other.revoking)
-}
-
 // liveness is the part of a member's state that is not durable.
 type liveness struct {
 	expires  time.Time // when its session ends
@@ -169,17 +175,22 @@ type resolvedRegex struct {
 	timestamp int64    // when the topics were matched, in Unix milliseconds
 }
 
-// consumerGroup is the state of a group that uses the consumer protocol (KIP-848). Apart from alive, checked and
-// assigned, its fields are only changed by Replay.
-type consumerGroup struct {
+// consumerState is the part of a consumer-protocol group that an [edit] works on.
+type consumerState struct {
 	epoch           int32
 	assignmentEpoch int32
 	metadataHash    int64 // hash of the subscribed topics' metadata, to detect changes that need a new assignment
 	members         map[string]*consumerMember
-	static          instances
 	targets         map[string]assignment // by member id
 	regexes         map[string]resolvedRegex
-	owners          map[partitionID]string // the member that holds each partition, or has yet to revoke it
+	owners          owners
+}
+
+// consumerGroup is the state of a group that uses the consumer protocol (KIP-848). Apart from alive, checked and
+// assigned, its fields are only changed by Replay.
+type consumerGroup struct {
+	consumerState
+	static instances
 
 	alive map[string]*liveness // by member id
 	// checked is the metadata version against which the subscriptions were last checked for topic changes.
@@ -190,7 +201,7 @@ type consumerGroup struct {
 
 func newConsumerGroup() *consumerGroup {
 	return &consumerGroup{members: map[string]*consumerMember{}, static: instances{}, targets: map[string]assignment{},
-		regexes: map[string]resolvedRegex{}, owners: map[partitionID]string{}, alive: map[string]*liveness{}, checked: -1}
+		regexes: map[string]resolvedRegex{}, owners: owners{}, alive: map[string]*liveness{}, checked: -1}
 }
 
 func (c *consumerGroup) state() State {
@@ -280,7 +291,7 @@ func assignorOf(members map[string]*consumerMember) string {
 		}
 	}
 	best := ""
-	for _, name := range slices.SortedFunc(maps.Keys(votes), strings.Compare) {
+	for _, name := range sortedKeys(votes) {
 		if best == "" || votes[name] > votes[best] {
 			best = name
 		}

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -13,10 +14,7 @@ import (
 // joinConsumers handles a classic JoinGroup request sent to a consumer-protocol group. An empty group is converted to
 // a classic group. Otherwise the client joins as a classic member: its member epoch serves as its generation, and the
 // coordinator asks it to rejoin whenever the group changes.
-func (s *Shard) joinConsumers(g *group, r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroupResponse)) coordinator.Result {
-	fail := func(err *kerr.Error, memberID string) coordinator.Result {
-		return refused(err, func(err *kerr.Error) { respond(joinError(err, memberID)) })
-	}
+func (s *Shard) joinConsumers(g *group, r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroupResponse), fail joinFail) coordinator.Result {
 	if r.ProtocolType == "" || len(r.Protocols) == 0 || !g.consumer.accepts(r) {
 		return fail(kerr.InconsistentGroupProtocol, r.MemberID)
 	}
@@ -124,12 +122,8 @@ func (m *consumerMember) joined(r *JoinRequest, s *memberSubscription) *consumer
 	next := *m
 	next.clientID = r.ClientID
 	next.clientHost = r.ClientHost
-	if r.InstanceID != nil {
-		next.instanceID = r.InstanceID
-	}
-	if s.Rack != nil {
-		next.rackID = s.Rack
-	}
+	next.instanceID = cmp.Or(r.InstanceID, m.instanceID)
+	next.rackID = cmp.Or(s.Rack, m.rackID)
 	next.rebalanceTimeout = time.Duration(r.RebalanceTimeoutMillis) * time.Millisecond
 	next.topics = slices.Compact(slices.Sorted(slices.Values(s.Topics)))
 	next.classic = &classicMember{sessionTimeout: time.Duration(r.SessionTimeoutMillis) * time.Millisecond, protocols: r.Protocols}
@@ -167,10 +161,8 @@ func (c *consumerGroup) classicSender(id string, instanceID *string, generation 
 }
 
 // syncConsumers handles SyncGroup for a group of the consumer protocol.
-func (s *Shard) syncConsumers(g *group, r *kmsg.SyncGroupRequest, now time.Time, respond func(*kmsg.SyncGroupResponse)) coordinator.Result {
-	fail := func(err *kerr.Error) coordinator.Result {
-		return refused(err, func(err *kerr.Error) { respond(syncError(err)) })
-	}
+func (s *Shard) syncConsumers(g *group, r *kmsg.SyncGroupRequest, now time.Time, respond func(*kmsg.SyncGroupResponse),
+	fail func(*kerr.Error) coordinator.Result) coordinator.Result {
 	c := g.consumer
 	m, err := c.classicSender(r.MemberID, r.InstanceID, r.Generation)
 	if err != nil {
@@ -191,13 +183,12 @@ func (s *Shard) syncConsumers(g *group, r *kmsg.SyncGroupRequest, now time.Time,
 	}
 	protocolType, protocol := "consumer", m.classic.protocols[0].Name
 	answer := &kmsg.SyncGroupResponse{ProtocolType: &protocolType, Protocol: &protocol, MemberAssignment: s.classicAssignment(m, m.assigned)}
-	return coordinator.Result{Done: func(_ time.Time, err error) coordinator.Result {
+	return coordinator.Result{Done: done(func(err *kerr.Error) {
 		if err != nil {
-			return fail(errorOf(err))
+			answer = syncError(err)
 		}
 		respond(answer)
-		return coordinator.Result{}
-	}}
+	})}
 }
 
 // heartbeatConsumers handles a classic Heartbeat request sent to a consumer-protocol group. The member is told to
@@ -222,15 +213,9 @@ func (s *Shard) heartbeatConsumers(g *group, memberID string, instanceID *string
 
 // waits reports whether another member still owns a partition in m's target assignment.
 func (c *consumerGroup) waits(m *consumerMember) bool {
-	_, missing := c.targets[m.id].split(m.assigned)
-	for topic, partitions := range missing {
-		for _, p := range partitions {
-			if _, ok := c.owners[partitionID{topic, p}]; ok {
-				return true
-			}
-		}
-	}
-	return false
+	_, missing := c.targets[m.id].split(m.assigned.has)
+	unreleased, _ := missing.split(c.owners.has)
+	return len(unreleased) > 0
 }
 
 // joinAgain sets the deadline for the member's next JoinGroup request, unless one is already set.

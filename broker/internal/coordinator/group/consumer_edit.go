@@ -21,13 +21,8 @@ type edit struct {
 	image   *metadata.Image
 	records []coordinator.Record
 
-	epoch, assignmentEpoch int32
-	hash                   int64
-	members                map[string]*consumerMember
-	targets                map[string]assignment
-	regexes                map[string]resolvedRegex
-	owners                 map[partitionID]string // partition owners before the edit
-	owned                  bool                   // members, targets and regexes are private copies, which the edit may modify
+	consumerState      // its owners are those from before the edit
+	owned         bool // members, targets and regexes are private copies, which the edit may modify
 
 	// newcomer is the ID of a member whose regex subscription has not yet been filtered by its permissions.
 	newcomer    string
@@ -36,19 +31,11 @@ type edit struct {
 
 // edit begins an edit. The group may still be a classic one.
 func (s *Shard) edit(g *group, now time.Time) *edit {
-	e := &edit{s: s, group: g, now: now, image: s.cfg.Image()}
 	c := g.consumer
 	if c == nil {
 		c = newConsumerGroup()
 	}
-	e.epoch = c.epoch
-	e.assignmentEpoch = c.assignmentEpoch
-	e.hash = c.metadataHash
-	e.members = c.members
-	e.targets = c.targets
-	e.regexes = c.regexes
-	e.owners = c.owners
-	return e
+	return &edit{s: s, group: g, now: now, image: s.cfg.Image(), consumerState: c.consumerState}
 }
 
 // own copies the group's maps before the edit first modifies them, so that the group itself stays unchanged.
@@ -140,9 +127,9 @@ func (e *edit) refresh(bump bool) {
 	}
 	e.resolve(version)
 	hash := e.hashTopics()
-	if bump || hash != e.hash {
+	if bump || hash != e.metadataHash {
 		e.epoch++
-		e.hash = hash
+		e.metadataHash = hash
 		e.add(epochRecord(e.group.id, e.epoch, hash))
 	}
 	if c := e.group.consumer; c != nil {
@@ -303,18 +290,6 @@ func (e *edit) assignor() string {
 		return name
 	}
 	return e.s.cfg.ConsumerAssignors[0]
-}
-
-// reconcile moves a member one step towards its target assignment.
-func (e *edit) reconcile(m *consumerMember, owned *assignment) *consumerMember {
-	next := reconcile(m, e.assignmentEpoch, e.targets[m.id], func(p partitionID) bool {
-		_, ok := e.owners[p]
-		return ok
-	}, owned)
-	if !next.sameAssignment(m) {
-		e.setAssignment(next)
-	}
-	return next
 }
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

@@ -1,7 +1,7 @@
 package group
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // ConsumerHeartbeatRequest is a ConsumerGroupHeartbeat request with its sender. A nil field has not
@@ -21,99 +22,79 @@ type ConsumerHeartbeatRequest struct {
 	Describable          Describable // required with Config.Authorize
 }
 
-// ConsumerHeartbeatResponse is the response to a [ConsumerHeartbeatRequest].
-type ConsumerHeartbeatResponse struct {
-	Err         *kerr.Error
-	Message     string
-	MemberID    string
-	MemberEpoch int32
-	// Assignment is nil if the member already knows it.
-	Assignment *assignment
-}
-
-// refusal is an error with a message for the client.
-type refusal struct {
-	err     *kerr.Error
-	message string
-}
-
-func refuse(err *kerr.Error, format string, args ...any) *refusal {
-	return &refusal{err, fmt.Sprintf(format, args...)}
-}
-
 // check refuses invalid requests.
-func (r *ConsumerHeartbeatRequest) check(assignors []string) *refusal {
+func (r *ConsumerHeartbeatRequest) check(assignors []string) *kerr.Error {
 	empty := func(s *string) bool { return s != nil && strings.TrimSpace(*s) == "" }
 	switch {
 	case r.MemberID == "" && (r.Version >= 1 || r.MemberEpoch != 0):
-		return refuse(kerr.InvalidRequest, "the member id is empty")
+		return wire.Errorf(kerr.InvalidRequest, "the member id is empty")
 	case strings.TrimSpace(r.Group) == "":
-		return refuse(kerr.InvalidRequest, "the group id is empty")
+		return wire.Errorf(kerr.InvalidRequest, "the group id is empty")
 	case empty(r.InstanceID):
-		return refuse(kerr.InvalidRequest, "the instance id is empty")
+		return wire.Errorf(kerr.InvalidRequest, "the instance id is empty")
 	case empty(r.RackID):
-		return refuse(kerr.InvalidRequest, "the rack id is empty")
+		return wire.Errorf(kerr.InvalidRequest, "the rack id is empty")
 	case r.MemberEpoch < leaveStaticEpoch:
-		return refuse(kerr.InvalidRequest, "invalid member epoch %d", r.MemberEpoch)
+		return wire.Errorf(kerr.InvalidRequest, "invalid member epoch %d", r.MemberEpoch)
 	case r.MemberEpoch == 0 && r.RebalanceTimeoutMillis == -1:
-		return refuse(kerr.InvalidRequest, "the rebalance timeout is missing: a joining member must send it")
+		return wire.Errorf(kerr.InvalidRequest, "the rebalance timeout is missing: a joining member must send it")
 	case r.MemberEpoch == 0 && (r.Owned == nil || len(*r.Owned) > 0):
-		return refuse(kerr.InvalidRequest, "a joining member must send an empty list of partitions")
+		return wire.Errorf(kerr.InvalidRequest, "a joining member must send an empty list of partitions")
 	case r.MemberEpoch == 0 && r.SubscribedTopicNames == nil && orEmpty(r.SubscribedTopicRegex) == "":
-		return refuse(kerr.InvalidRequest, "the subscription is missing: a joining member must send topics or a regular expression")
+		return wire.Errorf(kerr.InvalidRequest, "the subscription is missing: a joining member must send topics or a regular expression")
 	case r.ServerAssignor != nil && !slices.Contains(assignors, *r.ServerAssignor):
-		return refuse(kerr.UnsupportedAssignor, "unsupported assignor %q: use one of %s", *r.ServerAssignor, strings.Join(assignors, ", "))
+		return wire.Errorf(kerr.UnsupportedAssignor, "unsupported assignor %q: use one of %s", *r.ServerAssignor, strings.Join(assignors, ", "))
 	}
 	return nil
 }
 
 // ConsumerHeartbeat handles ConsumerGroupHeartbeat (KIP-848).
-func (s *Shard) ConsumerHeartbeat(r *ConsumerHeartbeatRequest, now time.Time, respond func(ConsumerHeartbeatResponse)) coordinator.Result {
-	fail := func(f *refusal) coordinator.Result {
-		return refused(f.err, func(err *kerr.Error) {
-			answer := ConsumerHeartbeatResponse{Err: err}
-			if err == f.err {
-				answer.Message = f.message
+func (s *Shard) ConsumerHeartbeat(r *ConsumerHeartbeatRequest, now time.Time, respond func(*kmsg.ConsumerGroupHeartbeatResponse)) coordinator.Result {
+	fail := func(refusal *kerr.Error) coordinator.Result {
+		return refused(refusal, func(err *kerr.Error) {
+			answer := r.failure(err)
+			if err == refusal {
+				answer.ErrorMessage = &err.Description
 			}
 			respond(answer)
 		})
 	}
-	if f := r.check(s.cfg.ConsumerAssignors); f != nil {
-		return fail(f)
+	if err := r.check(s.cfg.ConsumerAssignors); err != nil {
+		return fail(err)
 	}
-	var result coordinator.Result
-	var answer ConsumerHeartbeatResponse
-	var f *refusal
+	handle := s.consumerBeat
 	if r.MemberEpoch < 0 {
-		result, answer, f = s.consumerLeave(r, now)
-	} else {
-		result, answer, f = s.consumerBeat(r, now)
+		handle = s.consumerLeave
 	}
-	if f != nil {
-		return fail(f)
+	answer := r.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
+	result, err := handle(r, answer, now)
+	if err != nil {
+		return fail(err)
 	}
-	done := result.Done
-	return coordinator.Result{Records: result.Records, Done: func(now time.Time, err error) coordinator.Result {
-		if done != nil {
-			done(now, err)
-		}
+	return thenRespond(result, func(err *kerr.Error) {
 		if err != nil {
-			answer = ConsumerHeartbeatResponse{Err: errorOf(err)}
+			answer = r.failure(err)
 		}
 		respond(answer)
-		return coordinator.Result{}
-	}}
+	})
+}
+
+// failure returns a response that has nothing but an error code.
+func (r *ConsumerHeartbeatRequest) failure(err *kerr.Error) *kmsg.ConsumerGroupHeartbeatResponse {
+	answer := r.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
+	answer.ErrorCode = err.Code
+	return answer
 }
 
 // consumerEdit starts an edit of the group named in a heartbeat. If create is set, a missing group is created, an
 // empty classic group is replaced, and a classic group with members is upgraded if possible.
-func (s *Shard) consumerEdit(groupID string, create bool, now time.Time) (*edit, *refusal) {
+func (s *Shard) consumerEdit(groupID string, create bool, now time.Time) (*edit, *kerr.Error) {
 	g := s.groups[groupID]
 	switch {
 	case g != nil && g.consumer != nil:
 		return s.edit(g, now), nil
 	case !create:
-		return nil, refuse(kerr.GroupIDNotFound, "unknown consumer group %q", groupID)
+		return nil, wire.Errorf(kerr.GroupIDNotFound, "unknown consumer group %q", groupID)
 	case g == nil:
 		return s.edit(newGroup(groupID), now), nil
 	case len(g.members) > 0:
@@ -126,30 +107,29 @@ func (s *Shard) consumerEdit(groupID string, create bool, now time.Time) (*edit,
 	return e, nil
 }
 
-// consumerBeat handles a heartbeat from a member that is joining or staying in the group.
-func (s *Shard) consumerBeat(r *ConsumerHeartbeatRequest, now time.Time) (coordinator.Result, ConsumerHeartbeatResponse, *refusal) {
-	var none ConsumerHeartbeatResponse
+// consumerBeat handles a heartbeat from a member that is joining or staying in the group, and fills in answer.
+func (s *Shard) consumerBeat(r *ConsumerHeartbeatRequest, answer *kmsg.ConsumerGroupHeartbeatResponse, now time.Time) (coordinator.Result, *kerr.Error) {
 	var nothing coordinator.Result
 	joining := r.MemberEpoch == 0
-	e, f := s.consumerEdit(r.Group, joining, now)
-	if f != nil {
-		return nothing, none, f
+	e, err := s.consumerEdit(r.Group, joining, now)
+	if err != nil {
+		return nothing, err
 	}
 	id := r.MemberID
 	isNew := e.members[id] == nil && (r.InstanceID == nil || e.staticMember(*r.InstanceID) == nil)
 	if len(e.members) >= int(s.cfg.ConsumerMaxSize) && isNew {
-		return nothing, none, refuse(kerr.GroupMaxSizeReached, "group %s is full (%d members)", r.Group, s.cfg.ConsumerMaxSize)
+		return nothing, wire.Errorf(kerr.GroupMaxSizeReached, "group %s is full (%d members)", r.Group, s.cfg.ConsumerMaxSize)
 	}
 	if id == "" {
 		id = s.cfg.NewID()
 	}
-	before, f := e.sender(r, id)
-	if f != nil {
-		return nothing, none, f
+	before, err := e.sender(r, id)
+	if err != nil {
+		return nothing, err
 	}
-	updated, f := before.with(r)
-	if f != nil {
-		return nothing, none, f
+	updated, err := before.with(r)
+	if err != nil {
+		return nothing, err
 	}
 	bump := e.setMetadata(updated) || e.epoch == 0
 	e.notePermissions(before, updated, r.Describable)
@@ -159,17 +139,23 @@ func (s *Shard) consumerBeat(r *ConsumerHeartbeatRequest, now time.Time) (coordi
 	}
 	updated = e.reconcile(updated, r.Owned)
 	s.consumerHeard(e.group, id, now)
-	answer := ConsumerHeartbeatResponse{MemberID: id, MemberEpoch: updated.epoch}
+	answer.MemberID = &id
+	answer.MemberEpoch = updated.epoch
+	answer.HeartbeatIntervalMillis = int32(s.cfg.times(r.Group).Heartbeat.Milliseconds())
 	full := r.RebalanceTimeoutMillis != -1 && (r.SubscribedTopicNames != nil || r.SubscribedTopicRegex != nil) && r.Owned != nil
 	if joining || full || !updated.assigned.equal(before.assigned) {
-		answer.Assignment = &updated.assigned
+		answer.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{} // it stays nil if the member already knows it
+		for _, topicID := range updated.assigned.topics() {
+			topic := kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: topicID, Partitions: updated.assigned[topicID]}
+			answer.Assignment.Topics = append(answer.Assignment.Topics, topic)
+		}
 	}
-	return coordinator.Result{Records: e.records}, answer, nil
+	return coordinator.Result{Records: e.records}, nil
 }
 
 // sender returns the current state of the member that sent a heartbeat, or a new member. A
 // returning static member replaces the one that left.
-func (e *edit) sender(r *ConsumerHeartbeatRequest, id string) (*consumerMember, *refusal) {
+func (e *edit) sender(r *ConsumerHeartbeatRequest, id string) (*consumerMember, *kerr.Error) {
 	joining := r.MemberEpoch == 0
 	if r.InstanceID == nil {
 		m := e.members[id]
@@ -183,13 +169,13 @@ func (e *edit) sender(r *ConsumerHeartbeatRequest, id string) (*consumerMember, 
 	case held == nil && joining:
 		return &consumerMember{id: id}, nil
 	case held == nil:
-		return nil, refuse(kerr.UnknownMemberID, "no member has the instance id %s", *r.InstanceID)
+		return nil, wire.Errorf(kerr.UnknownMemberID, "no member has the instance id %s", *r.InstanceID)
 	case !joining && held.id != id:
-		return nil, refuse(kerr.FencedInstanceID, "another member has the instance id %s", *r.InstanceID)
+		return nil, wire.Errorf(kerr.FencedInstanceID, "another member has the instance id %s", *r.InstanceID)
 	case !joining:
 		return held, e.checkEpoch(held, r)
 	case held.epoch != leaveStaticEpoch && held.classic == nil:
-		return nil, refuse(kerr.UnreleasedInstanceID, "the member with the instance id %s has not left", *r.InstanceID)
+		return nil, wire.Errorf(kerr.UnreleasedInstanceID, "the member with the instance id %s has not left", *r.InstanceID)
 	}
 	return e.replace(held, id), nil
 }
@@ -211,14 +197,14 @@ func (e *edit) staticMember(instanceID string) *consumerMember {
 
 // checkEpoch refuses a member with the wrong epoch. A member may be one epoch behind, because the
 // last response may have been lost.
-func (e *edit) checkEpoch(m *consumerMember, r *ConsumerHeartbeatRequest) *refusal {
+func (e *edit) checkEpoch(m *consumerMember, r *ConsumerHeartbeatRequest) *kerr.Error {
 	switch {
 	case m == nil:
-		return refuse(kerr.UnknownMemberID, "member %s is not in the group", r.MemberID)
+		return wire.Errorf(kerr.UnknownMemberID, "member %s is not in the group", r.MemberID)
 	case r.MemberEpoch > m.epoch:
-		return refuse(kerr.FencedMemberEpoch, "invalid member epoch %d, expected %d", r.MemberEpoch, m.epoch)
+		return wire.Errorf(kerr.FencedMemberEpoch, "invalid member epoch %d, expected %d", r.MemberEpoch, m.epoch)
 	case r.MemberEpoch < m.epoch && !r.retriesAfterLostResponse(m):
-		return refuse(kerr.FencedMemberEpoch, "outdated member epoch %d, expected %d", r.MemberEpoch, m.epoch)
+		return wire.Errorf(kerr.FencedMemberEpoch, "outdated member epoch %d, expected %d", r.MemberEpoch, m.epoch)
 	}
 	return nil
 }
@@ -230,22 +216,16 @@ func (r *ConsumerHeartbeatRequest) retriesAfterLostResponse(m *consumerMember) b
 }
 
 // with returns a copy of m, updated from its heartbeat.
-func (m *consumerMember) with(r *ConsumerHeartbeatRequest) (*consumerMember, *refusal) {
+func (m *consumerMember) with(r *ConsumerHeartbeatRequest) (*consumerMember, *kerr.Error) {
 	next := *m
 	next.clientID = r.ClientID
 	next.clientHost = r.ClientHost
 	next.classic = nil
-	if r.InstanceID != nil {
-		next.instanceID = r.InstanceID
-	}
-	if r.RackID != nil {
-		next.rackID = r.RackID
-	}
+	next.instanceID = cmp.Or(r.InstanceID, m.instanceID)
+	next.rackID = cmp.Or(r.RackID, m.rackID)
+	next.assignor = cmp.Or(r.ServerAssignor, m.assignor)
 	if r.RebalanceTimeoutMillis != -1 {
 		next.rebalanceTimeout = time.Duration(r.RebalanceTimeoutMillis) * time.Millisecond
-	}
-	if r.ServerAssignor != nil {
-		next.assignor = r.ServerAssignor
 	}
 	if r.SubscribedTopicNames != nil {
 		next.topics = slices.Compact(slices.Sorted(slices.Values(r.SubscribedTopicNames)))
@@ -253,30 +233,29 @@ func (m *consumerMember) with(r *ConsumerHeartbeatRequest) (*consumerMember, *re
 	if r.SubscribedTopicRegex != nil && *r.SubscribedTopicRegex != m.regex {
 		next.regex = *r.SubscribedTopicRegex
 		if _, err := compileRegex(next.regex); err != nil {
-			return nil, refuse(kerr.InvalidRegularExpression, "invalid regular expression %q: %v", next.regex, err)
+			return nil, wire.Errorf(kerr.InvalidRegularExpression, "invalid regular expression %q: %v", next.regex, err)
 		}
 	}
 	return &next, nil
 }
 
-// refuseStaticLeave returns the error for a dynamic member that sends the leave epoch reserved for static members.
-func refuseStaticLeave() *refusal {
-	return refuse(kerr.InvalidRequest, "the instance id is missing: only static members leave with epoch %d", leaveStaticEpoch)
-}
+// errStaticLeave is the error for a dynamic member that sends the leave epoch reserved for static members.
+var errStaticLeave = wire.Errorf(kerr.InvalidRequest, "the instance id is missing: only static members leave with epoch %d", leaveStaticEpoch)
 
-// consumerLeave handles a heartbeat from a member that is leaving.
+// consumerLeave handles a heartbeat from a member that is leaving, and fills in answer.
 //
 // Unlike Kafka, Leat doesn't require a static member to include its instance ID, because franz-go 1.22 omits it. On
 // Kafka, such a member can't rejoin until its old session expires.
-func (s *Shard) consumerLeave(r *ConsumerHeartbeatRequest, now time.Time) (coordinator.Result, ConsumerHeartbeatResponse, *refusal) {
+func (s *Shard) consumerLeave(r *ConsumerHeartbeatRequest, answer *kmsg.ConsumerGroupHeartbeatResponse, now time.Time) (coordinator.Result, *kerr.Error) {
 	var nothing coordinator.Result
-	answer := ConsumerHeartbeatResponse{MemberID: r.MemberID, MemberEpoch: r.MemberEpoch}
-	e, f := s.consumerEdit(r.Group, false, now)
-	if f != nil {
+	answer.MemberID = &r.MemberID
+	answer.MemberEpoch = r.MemberEpoch
+	e, err := s.consumerEdit(r.Group, false, now)
+	if err != nil {
 		if r.MemberEpoch == leaveStaticEpoch && r.InstanceID == nil {
-			f = refuseStaticLeave()
+			err = errStaticLeave
 		}
-		return nothing, answer, f
+		return nothing, err
 	}
 	m := e.members[r.MemberID]
 	if r.InstanceID != nil {
@@ -285,19 +264,19 @@ func (s *Shard) consumerLeave(r *ConsumerHeartbeatRequest, now time.Time) (coord
 	isStatic := r.InstanceID != nil || (m != nil && m.instanceID != nil)
 	switch {
 	case r.MemberEpoch == leaveStaticEpoch && !isStatic:
-		return nothing, answer, refuseStaticLeave()
+		return nothing, errStaticLeave
 	case m == nil:
-		return nothing, answer, refuse(kerr.UnknownMemberID, "member %s is not in the group", r.MemberID)
+		return nothing, wire.Errorf(kerr.UnknownMemberID, "member %s is not in the group", r.MemberID)
 	case m.id != r.MemberID:
-		return nothing, answer, refuse(kerr.FencedInstanceID, "another member has the instance id %s", *r.InstanceID)
+		return nothing, wire.Errorf(kerr.FencedInstanceID, "another member has the instance id %s", *r.InstanceID)
 	case r.MemberEpoch == leaveStaticEpoch:
 		away := *m
 		away.epoch = leaveStaticEpoch
 		away.revoking = nil
 		e.setAssignment(&away)
-		return coordinator.Result{Records: e.records}, answer, nil
+		return coordinator.Result{Records: e.records}, nil
 	}
-	return s.fenceConsumers(e, []string{m.id}), answer, nil
+	return s.fenceConsumers(e, []string{m.id}), nil
 }
 
 // fence removes members from the group. Their partitions are reassigned when the remaining members send their next

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // MigrationPolicy is group.consumer.migration.policy: which groups can change their protocol while
@@ -75,11 +76,8 @@ func (s *Shard) classicAssignment(m *consumerMember, a assignment) []byte {
 	if said, err := readSubscription(m.classic.protocols[0].Metadata); err == nil {
 		out.Version = min(said.Version, 3)
 	}
-	image := s.cfg.Image()
-	for _, id := range a.topics() {
-		if t, ok := image.TopicByID(id); ok {
-			out.Topics = append(out.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Name, Partitions: a[id]})
-		}
+	for _, t := range a.described(s.cfg.Image()).TopicPartitions {
+		out.Topics = append(out.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
 	return out.AppendTo(nil)
 }
@@ -87,22 +85,22 @@ func (s *Shard) classicAssignment(m *consumerMember, a assignment) []byte {
 // upgrade starts an edit that converts a classic group to the consumer protocol. Each member keeps its generation and
 // assignment, and goes on using the classic protocol until it rejoins with the consumer protocol. A group whose
 // client-side assignor stores user data can't be upgraded, because the data would be lost.
-func (s *Shard) upgrade(g *group, now time.Time) (*edit, *refusal) {
+func (s *Shard) upgrade(g *group, now time.Time) (*edit, *kerr.Error) {
 	p := s.cfg.MigrationPolicy
 	allowed := p == MigrateBoth || p == Upgrade
 	if !allowed || g.protocolType != "consumer" || len(g.members) > int(s.cfg.ConsumerMaxSize) {
-		return nil, refuse(kerr.GroupIDNotFound, "group %s uses the classic protocol and cannot be upgraded", g.id)
+		return nil, wire.Errorf(kerr.GroupIDNotFound, "group %s uses the classic protocol and cannot be upgraded", g.id)
 	}
 	e := s.edit(g, now)
 	e.own()
 	e.epoch = g.generation
 	e.assignmentEpoch = g.generation
-	e.owners = map[partitionID]string{}
+	e.owners = owners{}
 	e.add(coordinator.Record{Key: groupKey(g.id)})
 	for _, m := range g.sorted() {
 		upgraded, err := e.upgraded(g, m)
 		if err != nil {
-			return nil, refuse(kerr.GroupIDNotFound, "cannot upgrade group %s: member %s: %v", g.id, m.id, err)
+			return nil, wire.Errorf(kerr.GroupIDNotFound, "cannot upgrade group %s: member %s: %v", g.id, m.id, err)
 		}
 		e.members[m.id] = upgraded
 		e.targets[m.id] = upgraded.assigned
@@ -110,8 +108,8 @@ func (s *Shard) upgrade(g *group, now time.Time) (*edit, *refusal) {
 	for _, id := range sortedKeys(e.members) {
 		e.add(memberRecord(g.id, e.members[id]))
 	}
-	e.hash = e.hashTopics()
-	e.add(epochRecord(g.id, e.epoch, e.hash))
+	e.metadataHash = e.hashTopics()
+	e.add(epochRecord(g.id, e.epoch, e.metadataHash))
 	for _, id := range sortedKeys(e.members) {
 		e.add(targetOfRecord(g.id, id, e.targets[id]))
 	}
@@ -153,8 +151,8 @@ func (e *edit) upgraded(g *group, m *member) (*consumerMember, error) {
 	return &consumerMember{
 		id: m.id, instanceID: m.instanceID, rackID: said.Rack, clientID: m.clientID, clientHost: m.clientHost,
 		topics: slices.Compact(slices.Sorted(slices.Values(said.Topics))), rebalanceTimeout: m.rebalanceTimeout,
-		classic: &classicMember{m.sessionTimeout, m.protocols},
-		epoch:   g.generation, previousEpoch: g.generation, assigned: assignmentOf(topics),
+		classic:  &classicMember{m.sessionTimeout, m.protocols},
+		progress: progress{epoch: g.generation, previousEpoch: g.generation, assigned: assignmentOf(topics)},
 	}, nil
 }
 
@@ -175,21 +173,24 @@ func (s *Shard) fenceConsumers(e *edit, ids []string) coordinator.Result {
 	result := s.maybeRebalance(g, e.now)
 	s.schedule(g)
 	e.add(result.Records...)
-	return coordinator.Result{Records: e.records, Done: func(now time.Time, err error) coordinator.Result {
-		s.undoDowngrade(g, c, err, now)
-		return coordinator.Result{}
-	}}
+	return s.undoIfTooLarge(g, c, coordinator.Result{Records: e.records})
 }
 
-// undoDowngrade restores the group if the downgrade's records didn't fit in a batch. After any other error the shard
-// is discarded, so there is nothing to undo.
-func (s *Shard) undoDowngrade(g *group, c *consumerGroup, err error, now time.Time) {
-	if !errors.Is(err, coordinator.ErrTooLarge) {
-		return
+// undoIfTooLarge extends the result of a downgrade, so that g becomes the consumer group c again if the records don't fit
+// in a batch. After any other error the shard is discarded, so there is nothing to undo.
+func (s *Shard) undoIfTooLarge(g *group, c *consumerGroup, result coordinator.Result) coordinator.Result {
+	done := result.Done
+	result.Done = func(now time.Time, err error) coordinator.Result {
+		if errors.Is(err, coordinator.ErrTooLarge) {
+			g.startOver(c)
+			s.loadedConsumers(g, now)
+		}
+		if done == nil {
+			return coordinator.Result{}
+		}
+		return done(now, err)
 	}
-	*g = group{id: g.id, state: Empty, offsets: g.offsets, unstable: g.unstable, due: g.due, consumer: c,
-		members: map[string]*member{}, static: instances{}, pending: map[string]time.Time{}}
-	s.loadedConsumers(g, now)
+	return result
 }
 
 // replaceAndDowngrade handles the case where the last consumer-protocol member is static and rejoins using the
@@ -205,14 +206,8 @@ func (s *Shard) replaceAndDowngrade(g *group, held *consumerMember, r *JoinReque
 	g.recorded = g.value() // Join needs this record now, before it has been replayed
 	records = append(records, groupRecord(g.id, g.recorded))
 	result := s.Join(r, now, respond)
-	done := result.Done
-	return coordinator.Result{Records: append(records, result.Records...), Done: func(now time.Time, err error) coordinator.Result {
-		s.undoDowngrade(g, c, err, now)
-		if done == nil {
-			return coordinator.Result{}
-		}
-		return done(now, err)
-	}}
+	result.Records = append(records, result.Records...)
+	return s.undoIfTooLarge(g, c, result)
 }
 
 // downgrades reports whether the group can be converted to a classic group, once the members in gone have left and

@@ -10,74 +10,45 @@ import (
 // that it must give up. It then advances to the new epoch, and receives each new partition once no other member owns
 // it.
 //
-// owned lists the partitions that the member claims in its heartbeat, or is nil if the heartbeat omits them. owner
-// reports whether a partition currently has an owner.
+// owned lists the partitions that the member claims in its heartbeat, or is nil if the heartbeat omits them.
 //
 //	Stable ----newer target----> Unrevoked --revoked--> Stable or Unreleased
 //	   \---nothing to revoke---> Unreleased --others revoked--> Stable
-func reconcile(m *consumerMember, targetEpoch int32, target assignment, owner func(partitionID) bool, owned *assignment) *consumerMember {
+func (e *edit) reconcile(m *consumerMember, owned *assignment) *consumerMember {
+	mayOwn := func(a assignment) bool { return owned == nil || owned.overlaps(a) }
+	epoch := m.epoch
 	switch m.state {
 	case memberStable:
-		if m.epoch == targetEpoch {
+		if m.epoch == e.assignmentEpoch {
 			return m
 		}
-		return nextAssignment(m, m.epoch, targetEpoch, target, owner, owned)
 	case memberUnrevoked:
-		if owned == nil || owned.overlaps(m.revoking) {
+		if mayOwn(m.revoking) {
 			return m
 		}
-		return nextAssignment(m, m.epoch+1, targetEpoch, target, owner, owned)
+		epoch++
 	}
-	return nextAssignment(m, m.epoch, targetEpoch, target, owner, owned)
-}
 
-func nextAssignment(m *consumerMember, epoch, targetEpoch int32, target assignment, owner func(partitionID) bool, owned *assignment) *consumerMember {
-	kept, revoking := m.assigned.split(target)
-	_, missing := target.split(kept)
-	adding := assignment{}
-	unreleased := false
-	for _, topic := range missing.topics() {
-		for _, p := range missing[topic] {
-			if owner(partitionID{topic, p}) {
-				unreleased = true
-			} else {
-				adding[topic] = append(adding[topic], p)
-			}
-		}
-	}
+	target := e.targets[m.id]
+	kept, revoking := m.assigned.split(target.has)
+	_, missing := target.split(kept.has)
+	unreleased, adding := missing.split(e.owners.has)
 	next := *m
-	next.previousEpoch = m.epoch
+	next.progress = progress{epoch: e.assignmentEpoch, previousEpoch: m.epoch, state: memberStable, assigned: kept.union(adding)}
 	switch {
-	case len(revoking) > 0 && (owned == nil || owned.overlaps(revoking)):
+	case len(revoking) > 0 && mayOwn(revoking):
 		next.epoch = epoch
 		next.state = memberUnrevoked
 		next.assigned = kept
 		next.revoking = revoking
-	case unreleased:
-		next.epoch = targetEpoch
+	case len(unreleased) > 0:
 		next.state = memberUnreleased
-		next.assigned = kept.union(adding)
-		next.revoking = nil
-	default:
-		next.epoch = targetEpoch
-		next.state = memberStable
-		next.assigned = kept.union(adding)
-		next.revoking = nil
 	}
 	if next.epoch == m.epoch && next.state == m.state && next.assigned.equal(m.assigned) && next.revoking.equal(m.revoking) {
 		return m
 	}
+	e.setAssignment(&next)
 	return &next
-}
-
-// overlaps reports whether the two have a partition in common.
-func (a assignment) overlaps(b assignment) bool {
-	for topic, partitions := range a {
-		if slices.ContainsFunc(partitions, func(p int32) bool { return b.has(topic, p) }) {
-			return true
-		}
-	}
-	return false
 }
 
 // assignmentOf returns the assignment that a client sent, sorted and without duplicates.

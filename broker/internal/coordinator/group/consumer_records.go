@@ -205,7 +205,7 @@ func (s *Shard) replayConsumer(kind int16, r coordinator.Record, at time.Time) e
 	}
 	g := s.group(groupID)
 	if g.consumer == nil {
-		g.becomeConsumer()
+		g.startOver(newConsumerGroup())
 	}
 	apply(g.consumer)
 	if m := g.consumer.members[name]; kind == assignmentKind && m != nil && m.epoch == leaveStaticEpoch {
@@ -238,11 +238,7 @@ func (r *recordReader) consumer(kind int16, name string) func(*consumerGroup) {
 		m := r.member(name)
 		return func(c *consumerGroup) {
 			if old := c.members[name]; old != nil {
-				m.epoch = old.epoch
-				m.previousEpoch = old.previousEpoch
-				m.state = old.state
-				m.assigned = old.assigned
-				m.revoking = old.revoking
+				m.progress = old.progress
 				m.left = old.left
 			}
 			c.put(m)
@@ -256,22 +252,15 @@ func (r *recordReader) consumer(kind int16, name string) func(*consumerGroup) {
 		r.tags(nil)
 		return func(c *consumerGroup) { c.targets[name] = target }
 	case assignmentKind:
-		epoch := r.Int32()
-		previous := r.Int32()
-		state := r.Int8()
-		assigned := r.assignment()
-		revoking := r.assignment()
+		stored := progress{epoch: r.Int32(), previousEpoch: r.Int32(), state: memberState(r.Int8()),
+			assigned: r.assignment(), revoking: r.assignment()}
 		r.tags(nil)
 		return func(c *consumerGroup) {
 			next := consumerMember{id: name}
 			if old := c.members[name]; old != nil {
 				next = *old
 			}
-			next.epoch = epoch
-			next.previousEpoch = previous
-			next.state = memberState(state)
-			next.assigned = assigned
-			next.revoking = revoking
+			next.progress = stored
 			c.put(&next)
 		}
 	}
@@ -284,9 +273,7 @@ func (r *recordReader) consumer(kind int16, name string) func(*consumerGroup) {
 func (r *recordReader) member(id string) *consumerMember {
 	m := &consumerMember{id: id, instanceID: r.CompactNullableString(), rackID: r.CompactNullableString(),
 		clientID: r.CompactString(), clientHost: r.CompactString(), topics: r.strings()}
-	if regex := r.CompactNullableString(); regex != nil {
-		m.regex = *regex
-	}
+	m.regex = orEmpty(r.CompactNullableString())
 	m.rebalanceTimeout = time.Duration(r.Int32()) * time.Millisecond
 	m.assignor = r.CompactNullableString()
 	slices.Sort(m.topics)
@@ -330,11 +317,7 @@ func (s *Shard) replayConsumerTombstone(kind int16, groupID, name string) {
 	case assignmentKind:
 		if m := c.members[name]; m != nil {
 			gone := *m
-			gone.epoch = leaveEpoch
-			gone.previousEpoch = leaveEpoch
-			gone.state = memberStable
-			gone.assigned = nil
-			gone.revoking = nil
+			gone.progress = progress{epoch: leaveEpoch, previousEpoch: leaveEpoch, state: memberStable}
 			c.put(&gone)
 		}
 	case regexKind:

@@ -76,20 +76,22 @@ func newGroup(id string) *group {
 	return g
 }
 
-// becomeConsumer converts g to an empty consumer-protocol group. Classic members that are waiting for a response are
-// told to rejoin.
-func (g *group) becomeConsumer() {
+// startOver discards everything but the group's offsets. g becomes the given consumer-protocol group or, if that is nil,
+// an empty classic group. Classic members that are waiting for a response are told to rejoin.
+func (g *group) startOver(consumer *consumerGroup) {
 	for _, m := range g.sorted() {
 		g.answerJoin(m, joinError(kerr.RebalanceInProgress, m.id))
 		m.answerSync(syncError(kerr.RebalanceInProgress))
 	}
-	g.removeAll()
+	clear(g.members)
+	clear(g.static)
+	clear(g.supporters)
 	clear(g.pending)
 	g.recorded = nil
 	g.joinBy = time.Time{}
 	g.syncBy = time.Time{}
 	g.initial = false
-	g.consumer = newConsumerGroup()
+	g.consumer = consumer
 	g.state = Empty
 	g.generation = 0
 	g.protocolType = ""
@@ -143,13 +145,6 @@ func (g *group) remove(m *member) {
 			g.leader = rest[0].id
 		}
 	}
-}
-
-// removeAll removes all members. The caller must already have answered their waiting requests.
-func (g *group) removeAll() {
-	clear(g.members)
-	clear(g.static)
-	clear(g.supporters)
 }
 
 // update copies the settings of a member from its JoinGroup request.

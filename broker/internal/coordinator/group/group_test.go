@@ -269,7 +269,7 @@ func FuzzReplay(f *testing.F) {
 	now := time.Unix(1_700_000_000, 0)
 	instance := "i"
 	consumer := &consumerMember{id: "m", instanceID: &instance, topics: []string{"t"}, regex: "t.*", rebalanceTimeout: time.Second, assignor: &instance,
-		epoch: 3, previousEpoch: 2, state: memberUnrevoked, assigned: assignment{{1}: {0, 1}}, revoking: assignment{{1}: {2}}}
+		progress: progress{epoch: 3, previousEpoch: 2, state: memberUnrevoked, assigned: assignment{{1}: {0, 1}}, revoking: assignment{{1}: {2}}}}
 	for _, r := range []coordinator.Record{
 		groupRecord(g.id, g.value()), offsetRecord("g", metadata.TopicPartition{Topic: "t", Partition: 1}, Offset{Offset: 3, ExpireTimestamp: -1}),
 		memberRecord("g", consumer), memberRecord("g", &consumerMember{id: "n", topics: []string{"t"}, classic: &classicMember{time.Second, g.members["m"].protocols}}),
@@ -353,6 +353,35 @@ func TestClassicRecordAfterConsumerRecords(t *testing.T) {
 	s.Expire(now.Add(10 * time.Second))
 	if members := len(s.groups["g"].members); members != 0 {
 		t.Errorf("%d members after the end of their sessions", members)
+	}
+}
+
+// TestDowngradeAfterOneWasUndone checks that a group whose downgrade didn't fit in a batch can try again. The second
+// attempt used to panic.
+func TestDowngradeAfterOneWasUndone(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	cfg := DefaultConfig()
+	cfg.Image = metadata.Empty
+	s := NewShard(cfg)
+	classic := &classicMember{time.Minute, []Protocol{{Name: "range", Metadata: subscription("t")}}}
+	for _, m := range []*consumerMember{{id: "stays", classic: classic}, {id: "leaves"}} {
+		if err := s.Replay(memberRecord("g", m), now); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.Loaded(now)
+	g := s.groups["g"]
+	leaving := []kmsg.LeaveGroupRequestMember{{MemberID: "leaves"}}
+
+	_, result := s.Leave("g", leaving, now)
+	result.Done(now, coordinator.ErrTooLarge)
+	if g.consumer == nil || len(g.consumer.members) != 2 || len(g.members) != 0 {
+		t.Fatalf("after the undo, the group has %d classic members and the consumer group %+v", len(g.members), g.consumer)
+	}
+
+	s.Leave("g", leaving, now)
+	if g.consumer != nil || g.members["stays"] == nil {
+		t.Errorf("after the second attempt, the group has %d classic members and the consumer group %+v", len(g.members), g.consumer)
 	}
 }
 

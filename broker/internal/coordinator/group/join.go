@@ -24,7 +24,7 @@ func (s *Shard) Join(r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroup
 	}
 	g := s.groups[r.Group]
 	if g != nil && g.consumer != nil {
-		return s.joinConsumers(g, r, now, respond)
+		return s.joinConsumers(g, r, now, respond, fail)
 	}
 	if g == nil {
 		if r.MemberID != "" {
@@ -125,17 +125,12 @@ func (s *Shard) joinKnown(g *group, r *JoinRequest, now time.Time, respond func(
 
 func (s *Shard) addMember(g *group, id string, r *JoinRequest, now time.Time, respond func(*kmsg.JoinGroupResponse)) coordinator.Result {
 	delete(g.pending, id)
-	m := &member{
-		id: id, instanceID: r.InstanceID, clientID: r.ClientID, clientHost: r.ClientHost,
-		sessionTimeout:   time.Duration(r.SessionTimeoutMillis) * time.Millisecond,
-		rebalanceTimeout: time.Duration(r.RebalanceTimeoutMillis) * time.Millisecond,
-		protocols:        r.Protocols,
-		isNew:            true,
-	}
+	m := &member{id: id, instanceID: r.InstanceID, isNew: true}
 	if len(g.members) == 0 {
 		g.protocolType = r.ProtocolType
 	}
 	g.add(m)
+	g.update(m, r)
 	m.expires = now.Add(newMemberJoinTimeout)
 	if g.state == PreparingRebalance && g.initial {
 		g.newMember = true

@@ -92,8 +92,11 @@ func (s *Shard) checkCommitter(r *CommitRequest, now time.Time) *kerr.Error {
 // would undo, or that a newer coordinator has replaced.
 func (s *Shard) Fetch(r *kmsg.OffsetFetchRequestGroup, stable bool, respond func(*kerr.Error, []kmsg.OffsetFetchResponseGroupTopic)) coordinator.Result {
 	g := s.groups[r.Group]
+	if g == nil {
+		g = newGroup(r.Group)
+	}
 	fromMember := r.MemberID != nil || r.MemberEpoch >= 0
-	if g != nil && g.consumer != nil && fromMember {
+	if g.consumer != nil && fromMember {
 		if err := g.consumer.validateMember(orEmpty(r.MemberID), r.MemberEpoch); err != nil {
 			respond(err, nil)
 			return coordinator.Result{}
@@ -105,17 +108,21 @@ func (s *Shard) Fetch(r *kmsg.OffsetFetchRequestGroup, stable bool, respond func
 			asked = append(asked, metadata.TopicPartition{Topic: t.Topic, Partition: p})
 		}
 	}
+	if r.Topics == nil {
+		asked = g.withOffsets()
+	}
 	var topics []kmsg.OffsetFetchResponseGroupTopic
-	for _, o := range s.fetch(r.Group, asked, r.Topics == nil) {
-		if n := len(topics); n == 0 || topics[n-1].Topic != o.Topic {
-			topics = append(topics, kmsg.OffsetFetchResponseGroupTopic{Topic: o.Topic})
+	for _, tp := range asked {
+		if n := len(topics); n == 0 || topics[n-1].Topic != tp.Topic {
+			topics = append(topics, kmsg.OffsetFetchResponseGroupTopic{Topic: tp.Topic})
 		}
-		p := kmsg.OffsetFetchResponseGroupTopicPartition{Partition: o.Partition, Offset: o.Offset.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: &o.Metadata}
-		if stable && g != nil && g.unstable[o.TopicPartition] > 0 {
-			p.Offset = -1
-			p.LeaderEpoch = -1
-			p.Metadata = new(string)
+		p := kmsg.OffsetFetchResponseGroupTopicPartition{Partition: tp.Partition, Offset: -1, LeaderEpoch: -1, Metadata: new(string)}
+		if stable && g.unstable[tp] > 0 {
 			p.ErrorCode = kerr.UnstableOffsetCommit.Code
+		} else if o, ok := g.offsets[tp]; ok {
+			p.Offset = o.Offset
+			p.LeaderEpoch = o.LeaderEpoch
+			*p.Metadata = o.Metadata
 		}
 		last := &topics[len(topics)-1]
 		last.Partitions = append(last.Partitions, p)
@@ -127,25 +134,9 @@ func (s *Shard) Fetch(r *kmsg.OffsetFetchRequestGroup, stable bool, respond func
 	return coordinator.Result{Certain: true, Done: done(func(err *kerr.Error) { respond(err, topics) })}
 }
 
-// fetch returns the committed offsets of the given partitions, with -1 for a partition that has none. If all is set,
-// it returns all of the group's offsets instead, sorted by topic and partition.
-func (s *Shard) fetch(groupID string, partitions []metadata.TopicPartition, all bool) []PartitionOffset {
-	g := s.groups[groupID]
-	if g == nil {
-		g = newGroup(groupID)
-	}
-	if all {
-		partitions = slices.SortedFunc(maps.Keys(g.offsets), metadata.TopicPartition.Compare)
-	}
-	list := make([]PartitionOffset, 0, len(partitions))
-	for _, p := range partitions {
-		o, ok := g.offsets[p]
-		if !ok {
-			o = Offset{Offset: -1, LeaderEpoch: -1}
-		}
-		list = append(list, PartitionOffset{p, o})
-	}
-	return list
+// withOffsets returns, in sorted order, the partitions for which the group has a committed offset.
+func (g *group) withOffsets() []metadata.TopicPartition {
+	return slices.SortedFunc(maps.Keys(g.offsets), metadata.TopicPartition.Compare)
 }
 
 // DeleteOffsets handles OffsetDelete. It refuses topics to which the group subscribes.
@@ -256,9 +247,9 @@ func (s *Shard) expireOffsets(now time.Time) coordinator.Result {
 		}
 		subscribed := g.subscribed()
 		left := len(g.offsets)
-		for _, o := range s.fetch(id, nil, true) {
-			if !subscribed(o.Topic) && g.unstable[o.TopicPartition] == 0 && s.expired(g, o.Offset, now) {
-				records = append(records, coordinator.Record{Key: offsetKey(id, o.TopicPartition)})
+		for _, p := range g.withOffsets() {
+			if !subscribed(p.Topic) && g.unstable[p] == 0 && s.expired(g, g.offsets[p], now) {
+				records = append(records, coordinator.Record{Key: offsetKey(id, p)})
 				left--
 			}
 		}

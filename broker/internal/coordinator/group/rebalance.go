@@ -127,7 +127,7 @@ func (s *Shard) Sync(r *kmsg.SyncGroupRequest, now time.Time, respond func(*kmsg
 		return fail(kerr.UnknownMemberID)
 	}
 	if g.consumer != nil {
-		return s.syncConsumers(g, r, now, respond)
+		return s.syncConsumers(g, r, now, respond, fail)
 	}
 	m, err := g.validate(r.MemberID, r.InstanceID, r.Generation)
 	if err != nil {

@@ -218,12 +218,8 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 			g.recorded = nil
 			s.forget(g)
 		} else if g != nil && !s.live {
-			empty := newGroup(g.id)
-			empty.offsets = g.offsets
-			empty.unstable = g.unstable
-			empty.unstableMetadata = g.unstableMetadata
-			s.groups[g.id] = empty
-			s.forget(empty)
+			g.startOver(nil)
+			s.forget(g)
 		}
 		return nil
 	}
@@ -243,17 +239,11 @@ func (s *Shard) replayGroup(r coordinator.Record) error {
 // loadGroup restores a classic group from its record. It discards any consumer-protocol state, because a downgrade
 // may have failed to append the tombstones for that state.
 func (s *Shard) loadGroup(g *group, value *kmsg.GroupMetadataValue) {
-	g.consumer = nil
-	g.removeAll()
+	g.startOver(nil)
 	g.protocolType = value.ProtocolType
 	g.generation = value.Generation
 	g.stateSince = value.CurrentStateTimestamp
-	g.protocol = ""
-	g.leader = ""
-	g.state = Empty
-	if value.Protocol != nil {
-		g.protocol = *value.Protocol
-	}
+	g.protocol = orEmpty(value.Protocol)
 	for i := range value.Members {
 		from := &value.Members[i]
 		m := &member{

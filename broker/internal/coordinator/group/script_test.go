@@ -144,10 +144,13 @@ func newScript(t reporter) *script {
 	s.runtime = coordinator.NewRuntime(coordinator.Config{
 		Now: func() time.Time { return s.now },
 		Go:  func(f func()) { s.queue = append(s.queue, f) },
-		AfterFunc: func(d time.Duration, f func()) func() {
+		AfterFunc: func(d time.Duration, f func()) func() bool {
 			timer := &scriptTimer{s.now.Add(d), f}
 			s.timers = append(s.timers, timer)
-			return func() { s.timers = slices.DeleteFunc(s.timers, func(x *scriptTimer) bool { return x == timer }) }
+			return func() bool {
+				s.timers = slices.DeleteFunc(s.timers, func(x *scriptTimer) bool { return x == timer })
+				return true
+			}
 		},
 		NewShard: func(int32) coordinator.Shard { s.shard = NewShard(s.cfg); return s.shard },
 		Logger:   zerolog.Nop(),
@@ -392,7 +395,8 @@ func durable(s *Shard) string {
 	var b strings.Builder
 	for _, id := range s.sortedIDs() {
 		g := s.groups[id]
-		for _, o := range s.fetch(id, nil, true) {
+		for _, p := range s.groups[id].withOffsets() {
+			o := PartitionOffset{p, s.groups[id].offsets[p]}
 			fmt.Fprintf(&b, "%s %v\n", id, o)
 		}
 		for _, p := range g.committed() {

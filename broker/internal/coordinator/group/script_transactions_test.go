@@ -84,7 +84,7 @@ func (t *logTransactions) begin(transactionalID, _ string) producer {
 
 func (t *logTransactions) end(_ string, p producer, commit bool) {
 	t.s.log.endTransaction(p.id, p.epoch, commit)
-	t.s.service.(*Service).CompleteTransaction(0, p.id, p.epoch, commit)
+	t.s.runtime.CompleteTransaction(0, p.id, p.epoch, commit)
 }
 
 // begin is the command: begin NAME group=G.

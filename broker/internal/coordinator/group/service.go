@@ -151,8 +151,3 @@ func (s *Service) DescribeGroups(r *kmsg.DescribeGroupsRequest, respond func(*km
 	}
 	respond(out)
 }
-
-// PartitionFor returns the `__consumer_offsets` partition that stores a group.
-func (s *Service) PartitionFor(group string, partitions int32) int32 {
-	return coordinator.PartitionFor(group, partitions)
-}

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/broker/internal/workqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, clientID, clientHost string, describable Describable, respond func(*kmsg.ConsumerGroupHeartbeatResponse)) {
@@ -26,35 +25,9 @@ func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, 
 			a[metadata.UUID{}] = nil // assignmentOf drops topics without partitions; this placeholder shows that the list wasn't empty
 		}
 	}
-	answer := func(a ConsumerHeartbeatResponse) {
-		out := r.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
-		out.ErrorCode = wire.Code(a.Err)
-		if a.Err != nil {
-			if a.Message != "" {
-				out.ErrorMessage = &a.Message
-			}
-			respond(out)
-			return
-		}
-		out.MemberID = &a.MemberID
-		out.MemberEpoch = a.MemberEpoch
-		if a.MemberEpoch >= 0 {
-			out.HeartbeatIntervalMillis = int32(s.cfg.times(r.Group).Heartbeat.Milliseconds())
-		}
-		if a.Assignment != nil {
-			out.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}
-			for _, id := range a.Assignment.topics() {
-				topic := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
-				topic.TopicID = id
-				topic.Partitions = (*a.Assignment)[id]
-				out.Assignment.Topics = append(out.Assignment.Topics, topic)
-			}
-		}
-		respond(out)
-	}
 	s.shards.For(r.Group, func(shard *Shard, now time.Time) coordinator.Result {
-		return shard.ConsumerHeartbeat(beat, now, answer)
-	}, func(err *kerr.Error) { answer(ConsumerHeartbeatResponse{Err: err}) })
+		return shard.ConsumerHeartbeat(beat, now, respond)
+	}, func(err *kerr.Error) { respond(beat.failure(err)) })
 }
 
 func (s *Service) ConsumerGroupDescribe(r *kmsg.ConsumerGroupDescribeRequest, respond func(*kmsg.ConsumerGroupDescribeResponse)) {
@@ -110,8 +83,8 @@ func (s *Shard) DescribeConsumers(groupID string, respond func(kmsg.ConsumerGrou
 		member.ClientHost = m.clientHost
 		member.SubscribedTopics = slices.Clone(m.topics)
 		member.SubscribedTopicRegex = &m.regex
-		member.Assignment = s.described(e, m.assigned)
-		member.TargetAssignment = s.described(e, c.targets[id])
+		member.Assignment = m.assigned.described(e.image)
+		member.TargetAssignment = c.targets[id].described(e.image)
 		member.MemberType = 1
 		if m.classic != nil {
 			member.MemberType = 0
@@ -122,9 +95,9 @@ func (s *Shard) DescribeConsumers(groupID string, respond func(kmsg.ConsumerGrou
 }
 
 // described returns an assignment with topic names. It leaves out deleted topics.
-func (s *Shard) described(e *edit, a assignment) (out kmsg.Assignment) {
+func (a assignment) described(image *metadata.Image) (out kmsg.Assignment) {
 	for _, id := range a.topics() {
-		if t, ok := e.image.TopicByID(id); ok {
+		if t, ok := image.TopicByID(id); ok {
 			one := kmsg.NewAssignmentTopicPartition()
 			one.TopicID = id
 			one.Topic = t.Name

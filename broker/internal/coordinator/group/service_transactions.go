@@ -28,7 +28,7 @@ type Enlist = func(partition int32, add bool, done func(*kerr.Error))
 
 // TxnOffsetCommit handles a TxnOffsetCommit request. It ignores r.Topics in favor of topics, which the caller has
 // filtered down to topics that exist. The offsets take effect when the transaction commits (see
-// [Service.CompleteTransaction]). respond receives the partitions' error codes in request order.
+// [coordinator.Runtime.CompleteTransaction]). respond receives the partitions' error codes in request order.
 func (s *Service) TxnOffsetCommit(r *kmsg.TxnOffsetCommitRequest, topics []kmsg.OffsetCommitRequestTopic, enlist Enlist, respond func(codes []int16)) {
 	commit := &CommitRequest{GroupID: r.Group, MemberID: r.MemberID, InstanceID: r.InstanceID, Generation: r.Generation, RetentionMillis: -1}
 	commit.add(topics, r.Version >= 2)
@@ -76,7 +76,7 @@ const verifyTries = 3
 func (s *Service) verify(partition int32, r *kmsg.TxnOffsetCommitRequest, enlist Enlist, tries int, done func(uint32, *kerr.Error)) {
 	open, ended, err := s.shards.TransactionState(partition, r.ProducerID, r.ProducerEpoch)
 	if err != nil {
-		done(0, kerr.NotCoordinator)
+		done(0, err)
 		return
 	}
 	if open {
@@ -93,11 +93,4 @@ func (s *Service) verify(partition int32, r *kmsg.TxnOffsetCommitRequest, enlist
 		}
 		done(ended, refusal)
 	})
-}
-
-// CompleteTransaction applies or drops the offsets of a transaction, after its marker was appended
-// to a partition of `__consumer_offsets`. It must be called before a client learns that the
-// transaction ended. It ignores partitions that this node does not lead.
-func (s *Service) CompleteTransaction(partition int32, producerID int64, epoch int16, commit bool) {
-	s.shards.CompleteTransaction(partition, producerID, epoch, commit)
 }

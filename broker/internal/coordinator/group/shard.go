@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/broker/internal/timerqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 // Shard holds the groups of one partition. It implements coordinator.Shard, and the runtime holds a
@@ -74,7 +75,7 @@ func done(respond func(*kerr.Error)) func(time.Time, error) coordinator.Result {
 // sent after confirming that this node is still the coordinator. A stale coordinator might know only the member's
 // predecessor, and would fence the wrong client.
 func refused(err *kerr.Error, respond func(*kerr.Error)) coordinator.Result {
-	if err != kerr.FencedInstanceID && err != kerr.UnreleasedInstanceID {
+	if code := wire.Code(err); code != kerr.FencedInstanceID.Code && code != kerr.UnreleasedInstanceID.Code {
 		respond(err)
 		return coordinator.Result{}
 	}

@@ -190,13 +190,7 @@ func (w *markerWork) send(node int32, partitions []metadata.TopicPartition) {
 	if w.prepared.Raised {
 		m.TransactionVersion = int8(txn.V2)
 	}
-	for _, tp := range partitions {
-		if n := len(m.Topics); n == 0 || m.Topics[n-1].Topic != tp.Topic {
-			m.Topics = append(m.Topics, kmsg.WriteTxnMarkersRequestMarkerTopic{Topic: tp.Topic})
-		}
-		last := &m.Topics[len(m.Topics)-1]
-		last.Partitions = append(last.Partitions, tp.Partition)
-	}
+	m.Topics = metadata.ByTopic[kmsg.WriteTxnMarkersRequestMarkerTopic](partitions)
 	r := kmsg.NewPtrWriteTxnMarkersRequest()
 	r.Markers = []kmsg.WriteTxnMarkersRequestMarker{m}
 	w.cfg.Ask(node, r, func(response kmsg.Response, err error) {

@@ -20,7 +20,7 @@ func TestEndsThatAreToldAgainAreWorkedOffOnce(t *testing.T) {
 	c := New(Config{
 		Image:   metadata.Empty,
 		Replica: func(metadata.UUID, int32) (*replica.Replica, *kerr.Error) { return nil, kerr.NotLeaderForPartition },
-		Now:     func() time.Time { return time.Unix(1000, 0) }, AfterFunc: func(time.Duration, func()) func() { return func() {} },
+		Now:     func() time.Time { return time.Unix(1000, 0) }, AfterFunc: func(time.Duration, func()) func() bool { return func() bool { return false } },
 		Go:  func(func()) { begun++ },
 		Ask: func(int32, kmsg.Request, func(kmsg.Response, error)) {}, NewProducerID: func(func(int64, *kerr.Error)) {},
 		Groups: group.DefaultConfig(), Transactions: txn.DefaultConfig(),

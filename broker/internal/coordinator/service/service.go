@@ -11,11 +11,13 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/log/replica"
+	"github.com/leatlog/leat/broker/internal/scheduling"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// Config configures [Coordinators]. All fields except Logger are required.
+// Config configures [Coordinators]. All fields except Wait and Logger are required.
 type Config struct {
+	scheduling.Runtime
 	// NodeID is the id of this broker.
 	NodeID int32
 	// Image returns the broker's newest metadata. It must be at least as new as the last call of RoleChanged: a topic that is
@@ -23,12 +25,6 @@ type Config struct {
 	Image func() *metadata.Image
 	// Replica returns this broker's replica of a partition.
 	Replica func(topic metadata.UUID, partition int32) (*replica.Replica, *kerr.Error)
-	// Now returns the current time.
-	Now func() time.Time
-	// AfterFunc calls f once after d on another goroutine, unless stop is called before.
-	AfterFunc func(d time.Duration, f func()) (stop func())
-	// Go starts a goroutine.
-	Go func(f func())
 	// Ask sends a request to another node. It calls done once on another goroutine, with the
 	// response or with an error if there is none in time.
 	Ask func(node int32, request kmsg.Request, done func(kmsg.Response, error))
@@ -55,7 +51,7 @@ type Coordinators struct {
 // topics.
 func New(cfg Config) *Coordinators {
 	runtime := func(shard func(partition int32) coordinator.Shard) *coordinator.Runtime {
-		return coordinator.NewRuntime(coordinator.Config{Now: cfg.Now, AfterFunc: cfg.AfterFunc, Go: cfg.Go, NewShard: shard, Logger: cfg.Logger})
+		return coordinator.NewRuntime(coordinator.Config{Runtime: cfg.Runtime, NewShard: shard, Logger: cfg.Logger})
 	}
 	partitionsOf := func(topic string) int32 {
 		if t, ok := cfg.Image().Topic(topic); ok {
@@ -68,7 +64,7 @@ func New(cfg Config) *Coordinators {
 	c.groups = runtime(func(int32) coordinator.Shard { return group.NewShard(cfg.Groups) })
 	c.Groups = group.NewService(c.groups, cfg.Groups, partitions(metadata.OffsetsTopic))
 
-	c.Transactions = &Transactions{cfg: cfg, groups: c.Groups, epochs: map[int32]int32{}, ending: map[string]*markerWork{}}
+	c.Transactions = &Transactions{cfg: cfg, groups: c.groups, epochs: map[int32]int32{}, ending: map[string]*markerWork{}}
 	c.transactions = runtime(func(p int32) coordinator.Shard {
 		settings := cfg.Transactions
 		settings.PartitionsOf = partitionsOf

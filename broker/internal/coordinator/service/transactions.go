@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
-	"github.com/leatlog/leat/broker/internal/coordinator/group"
 	"github.com/leatlog/leat/broker/internal/coordinator/txn"
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/replica"
@@ -20,7 +19,7 @@ import (
 type Transactions struct {
 	*txn.Service
 	cfg    Config
-	groups *group.Service
+	groups *coordinator.Runtime
 
 	mu     sync.Mutex
 	closed bool
@@ -51,11 +50,6 @@ func (t *Transactions) close() {
 	defer t.mu.Unlock()
 	t.closed = true
 	clear(t.epochs)
-}
-
-// ListTransactions implements handler.Transactions.
-func (t *Transactions) ListTransactions(r *kmsg.ListTransactionsRequest, respond func(*kmsg.ListTransactionsResponse)) {
-	t.Service.ListTransactions(r, t.cfg.Now().UnixMilli(), respond)
 }
 
 // Enlist implements handler.Transactions.

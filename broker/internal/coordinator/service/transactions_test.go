@@ -44,7 +44,7 @@ func newOffsetsLeader(t *testing.T) *offsetsLeader {
 	l.Coordinators = New(Config{
 		NodeID: 1, Image: l.image.Load, Now: time.Now, Groups: group.DefaultConfig(), Transactions: txn.DefaultConfig(),
 		Replica:   func(id metadata.UUID, p int32) (*replica.Replica, *kerr.Error) { return l.manager.Replica(id, p) },
-		AfterFunc: func(time.Duration, func()) func() { return func() {} },
+		AfterFunc: func(time.Duration, func()) func() bool { return func() bool { return false } },
 		Go:        func(f func()) { go f() },
 	})
 	l.manager, err = replica.NewManager(replica.Config{NodeID: 1, Directory: directory, OnRole: l.RoleChanged,

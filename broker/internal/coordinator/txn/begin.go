@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
@@ -180,14 +181,12 @@ func (s *Shard) AddPartitions(r *Partitions, byBroker bool, now time.Time, answe
 func (s *Shard) VerifyPartitions(r *Partitions, answer func(err *kerr.Error, each []*kerr.Error)) coordinator.Result {
 	t, err := s.owner(r.TransactionalID, r.ProducerID, r.ProducerEpoch)
 	var each []*kerr.Error
-	for _, topic := range r.Topics {
-		for _, p := range topic.Partitions {
-			var missing *kerr.Error
-			if err == nil && !t.includes(topic.Topic, p) {
-				missing = kerr.TransactionAbortable
-			}
-			each = append(each, missing)
+	for p := range metadata.Flatten(r.Topics) {
+		var missing *kerr.Error
+		if err == nil && !t.includes(p) {
+			missing = kerr.TransactionAbortable
 		}
+		each = append(each, missing)
 	}
 	return say(func(err *kerr.Error) { answer(err, each) }, err)
 }

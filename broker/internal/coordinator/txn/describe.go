@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
 // Description describes a transactional id.
@@ -21,13 +23,7 @@ func (s *Shard) Describe(id string) Description {
 func (t *transaction) describe() Description {
 	d := Description{TransactionalID: t.id, State: t.state.String(), ProducerID: t.producerID, ProducerEpoch: t.epoch,
 		TimeoutMillis: int32(t.timeout.Milliseconds()), StartTimestamp: t.started}
-	for _, p := range sorted(t.members()) {
-		if n := len(d.Topics); n == 0 || d.Topics[n-1].Topic != p.Topic {
-			d.Topics = append(d.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: p.Topic})
-		}
-		last := &d.Topics[len(d.Topics)-1]
-		last.Partitions = append(last.Partitions, p.Partition)
-	}
+	d.Topics = metadata.ByTopic[kmsg.DescribeTransactionsResponseTransactionStateTopic](sorted(t.members()))
 	return d
 }
 

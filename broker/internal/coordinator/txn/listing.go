@@ -88,14 +88,11 @@ func (t *transaction) join(r *Partitions) (unlisted partitionSet) {
 		t.joined = maps.Clone(t.partitions)
 	}
 	unlisted = partitionSet{}
-	for _, topic := range r.Topics {
-		for _, n := range topic.Partitions {
-			p := metadata.TopicPartition{Topic: topic.Topic, Partition: n}
-			if !t.lists(p) {
-				unlisted[p] = struct{}{}
-			}
-			t.joined[p] = struct{}{}
+	for p := range metadata.Flatten(r.Topics) {
+		if !t.lists(p) {
+			unlisted[p] = struct{}{}
 		}
+		t.joined[p] = struct{}{}
 	}
 	return unlisted
 }

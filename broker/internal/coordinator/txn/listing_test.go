@@ -143,7 +143,7 @@ func TestNextTransactionBeginsWhenTheLastIsComplete(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Prepared = func(_ int32, p Prepared) { prepared = p }
 	runtime := coordinator.NewRuntime(coordinator.Config{Now: func() time.Time { return time.Unix(1000, 0) },
-		Go: func(f func()) { soon = append(soon, f) }, AfterFunc: func(time.Duration, func()) func() { return func() {} },
+		Go: func(f func()) { soon = append(soon, f) }, AfterFunc: func(time.Duration, func()) func() bool { return func() bool { return false } },
 		NewShard: func(p int32) coordinator.Shard { return NewShard(p, cfg) }})
 	s := NewService(runtime, ServiceConfig{Partitions: func() int32 { return 1 },
 		AfterFunc: func(time.Duration, func()) {}})

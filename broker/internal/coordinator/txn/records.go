@@ -46,13 +46,7 @@ func (t *transaction) record() coordinator.Record {
 	if t.resumable {
 		v.UnknownTags.Set(resumableTag, nil)
 	}
-	for _, p := range sorted(t.partitions) {
-		if n := len(v.Topics); n == 0 || v.Topics[n-1].Topic != p.Topic {
-			v.Topics = append(v.Topics, kmsg.TxnMetadataValueTopic{Topic: p.Topic})
-		}
-		last := &v.Topics[len(v.Topics)-1]
-		last.Partitions = append(last.Partitions, p.Partition)
-	}
+	v.Topics = metadata.ByTopic[kmsg.TxnMetadataValueTopic](sorted(t.partitions))
 	return coordinator.Record{Key: recordKey(t.id), Value: v.AppendTo(nil), Charge: coordinator.Charge{Client: t.client}}
 }
 
@@ -126,10 +120,8 @@ func transactionOf(id string, v *kmsg.TxnMetadataValue) (*transaction, error) {
 	if t.state < Empty || t.state > CompleteAbort {
 		return nil, fmt.Errorf("%w: transactional id %q in state %d", ErrBadRecord, id, t.state)
 	}
-	for _, topic := range v.Topics {
-		for _, p := range topic.Partitions {
-			t.partitions[metadata.TopicPartition{Topic: topic.Topic, Partition: p}] = struct{}{}
-		}
+	for p := range metadata.Flatten(v.Topics) {
+		t.partitions[p] = struct{}{}
 	}
 	return t, nil
 }

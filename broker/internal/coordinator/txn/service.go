@@ -20,8 +20,8 @@ type Service struct {
 	cfg    ServiceConfig
 
 	mu       sync.Mutex
-	starting map[string]*starter // the last request for a producer id, by transactional id
-	waiting  map[string]*waiters // by transactional id
+	starting map[string]*kmsg.InitProducerIDRequest // the newest request, by transactional id, until it is answered
+	waiting  map[string]*waiters                    // by transactional id
 }
 
 // ServiceConfig configures a [Service]. All fields are required.
@@ -36,7 +36,7 @@ type ServiceConfig struct {
 
 func NewService(runtime *coordinator.Runtime, cfg ServiceConfig) *Service {
 	shards := coordinator.Router[*Shard]{Runtime: runtime, TopicSize: cfg.Partitions}
-	return &Service{shards: shards, cfg: cfg, starting: map[string]*starter{}, waiting: map[string]*waiters{}}
+	return &Service{shards: shards, cfg: cfg, starting: map[string]*kmsg.InitProducerIDRequest{}, waiting: map[string]*waiters{}}
 }
 
 const (
@@ -113,18 +113,10 @@ func (s *Service) again(id string, event func(shard *Shard, now time.Time, fresh
 	try(-1)
 }
 
-// fenced translates PRODUCER_FENCED to INVALID_PRODUCER_EPOCH for old clients, which don't know the newer code.
-func fenced(err *kerr.Error, old bool) *kerr.Error {
-	if err == kerr.ProducerFenced && old {
-		return kerr.InvalidProducerEpoch
-	}
-	return err
-}
-
 func (s *Service) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Client, respond func(*kmsg.InitProducerIDResponse)) {
-	self := s.start(*r.TransactionalID)
+	s.start(r)
 	s.again(*r.TransactionalID, func(shard *Shard, now time.Time, fresh int64, answer func(Answer)) coordinator.Result {
-		if s.replaced(self) {
+		if s.replaced(r) {
 			answer(failure(errReplaced))
 			return coordinator.Result{}
 		}
@@ -133,9 +125,9 @@ func (s *Service) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Clie
 		if a.Err == errReplaced {
 			a.Err = kerr.ConcurrentTransactions
 		}
-		s.started(self)
+		s.started(r)
 		out := r.ResponseKind().(*kmsg.InitProducerIDResponse)
-		out.ErrorCode = wire.Code(fenced(a.Err, r.Version < 4))
+		out.ErrorCode = wire.Code(coordinator.Fenced(a.Err, r.Version < 4))
 		out.ProducerID = a.ProducerID
 		out.ProducerEpoch = a.Epoch
 		respond(out)
@@ -147,34 +139,23 @@ func (s *Service) InitProducerID(r *kmsg.InitProducerIDRequest, client wire.Clie
 // newer request.
 var errReplaced = &kerr.Error{Message: "REPLACED", Code: -3, Description: "a newer request for the producer id has arrived"}
 
-// starter tracks an in-flight InitProducerID request.
-type starter struct {
-	id       string
-	replaced bool // a newer request has arrived
-}
-
-func (s *Service) start(id string) *starter {
+func (s *Service) start(r *kmsg.InitProducerIDRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if before := s.starting[id]; before != nil {
-		before.replaced = true
-	}
-	self := &starter{id: id}
-	s.starting[id] = self
-	return self
+	s.starting[*r.TransactionalID] = r
 }
 
-func (s *Service) replaced(self *starter) bool {
+func (s *Service) replaced(r *kmsg.InitProducerIDRequest) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return self.replaced
+	return s.starting[*r.TransactionalID] != r
 }
 
-func (s *Service) started(self *starter) {
+func (s *Service) started(r *kmsg.InitProducerIDRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.starting[self.id] == self {
-		delete(s.starting, self.id)
+	if s.starting[*r.TransactionalID] == r {
+		delete(s.starting, *r.TransactionalID)
 	}
 }
 
@@ -202,7 +183,7 @@ func (s *Service) EndTxn(r *kmsg.EndTxnRequest, respond func(*kmsg.EndTxnRespons
 		return shard.End(r, fresh, now, answer)
 	}, func(a Answer) {
 		out := r.ResponseKind().(*kmsg.EndTxnResponse)
-		out.ErrorCode = wire.Code(fenced(a.Err, r.Version < 2))
+		out.ErrorCode = wire.Code(coordinator.Fenced(a.Err, r.Version < 2))
 		out.ProducerID = a.ProducerID
 		out.ProducerEpoch = a.Epoch
 		respond(out)
@@ -236,8 +217,8 @@ func (s *Service) DescribeTransactions(r *kmsg.DescribeTransactionsRequest, resp
 	respond(out)
 }
 
-// ListTransactions handles a ListTransactions request. now is in ms.
-func (s *Service) ListTransactions(r *kmsg.ListTransactionsRequest, now int64, respond func(*kmsg.ListTransactionsResponse)) {
+// ListTransactions handles a ListTransactions request with the transactional IDs of all shards of this node.
+func (s *Service) ListTransactions(r *kmsg.ListTransactionsRequest, respond func(*kmsg.ListTransactionsResponse)) {
 	out := r.ResponseKind().(*kmsg.ListTransactionsResponse)
 	for _, f := range r.StateFilters {
 		if !slices.Contains(kmsg.TransactionStateStrings(), f) {
@@ -245,7 +226,9 @@ func (s *Service) ListTransactions(r *kmsg.ListTransactionsRequest, now int64, r
 		}
 	}
 	var list []Description
-	err := s.shards.Each(func(_ int32, shard *Shard, _ time.Time) coordinator.Result {
+	var now int64 // the shards' clock, in Unix milliseconds
+	err := s.shards.Each(func(_ int32, shard *Shard, at time.Time) coordinator.Result {
+		now = at.UnixMilli()
 		list = append(list, shard.List()...)
 		return coordinator.Result{}
 	})

@@ -42,7 +42,7 @@ func TestRequestThatWasGivenUpFencesNobody(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Prepared = func(_ int32, p Prepared) { prepared = append(prepared, p) }
 	runtime := coordinator.NewRuntime(coordinator.Config{Now: now, Go: func(f func()) { soon = append(soon, f) },
-		AfterFunc: func(time.Duration, func()) func() { return func() {} },
+		AfterFunc: func(time.Duration, func()) func() bool { return func() bool { return false } },
 		NewShard:  func(p int32) coordinator.Shard { return NewShard(p, cfg) }})
 	s := NewService(runtime, ServiceConfig{Partitions: func() int32 { return 1 },
 		AfterFunc: later, NewProducerID: func(done func(int64, *kerr.Error)) { done(100, nil) }})

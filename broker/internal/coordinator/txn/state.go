@@ -76,8 +76,7 @@ func (t *transaction) with(state State, now time.Time) transaction {
 }
 
 // includes reports whether a partition is part of the open transaction.
-func (t *transaction) includes(topic string, partition int32) bool {
-	p := metadata.TopicPartition{Topic: topic, Partition: partition}
+func (t *transaction) includes(p metadata.TopicPartition) bool {
 	_, joined := t.joined[p]
 	return t.lists(p) && (joined || t.joined == nil)
 }

@@ -190,8 +190,8 @@ var coordinatorMutants = []mutant{
 		caughtBy: test{pkg: "broker/internal/coordinator/group", name: "TestNobodySharesAPartition", flag: "-rapid.nofailfile"},
 		edits: []edit{{
 			file: "broker/internal/coordinator/group/consumer_reconcile.go",
-			old:  "owner(partitionID{topic, p})",
-			new:  "$old && !$bug",
+			old:  "unreleased, adding := missing.split(e.owners.has)",
+			new:  "$old; if $bug { unreleased, adding = nil, missing }",
 		}},
 	},
 }
