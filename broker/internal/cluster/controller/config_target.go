@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -130,47 +131,35 @@ func (c *Controller) normalizeTargetConfig(t *configTarget, next map[string]stri
 // proposeConfigs proposes configuration changes, along with the partition changes that they cause, in one entry. For
 // example, enabling unclean elections can give an offline partition a leader.
 func (c *Controller) proposeConfigs(changes []metadata.Change) {
-	var topics []*metadata.Topic
-	seen := map[string]bool{}
-	for _, change := range changes {
-		config, ok := change.(*metadata.ConfigChange)
-		switch {
-		case !ok:
-		case config.Resource == metadata.BrokerResource && config.Name == "":
-			for _, t := range c.image.Topics() {
-				if !seen[t.Name] {
-					seen[t.Name] = true
-					topics = append(topics, t)
-				}
-			}
-		case config.Resource == metadata.TopicResource:
-			if t, ok := c.image.Topic(config.Name); ok && !seen[t.Name] {
-				seen[t.Name] = true
-				topics = append(topics, t)
-			}
-		}
+	if !slices.ContainsFunc(changes, changesUncleanElections) {
+		c.propose(changes)
+		return
 	}
-	before := make([]partitionRules, len(topics))
-	for n, t := range topics {
-		before[n] = c.rules(t)
+	wasUnclean := map[metadata.UUID]bool{}
+	for _, t := range c.image.Topics() {
+		wasUnclean[t.ID] = c.rules(t).unclean
 	}
 	was := c.image
 	c.speculate(changes)
 	var edits []metadata.Change
-	for n, t := range topics {
-		now, _ := c.image.TopicByID(t.ID)
-		rules := c.rules(now)
-		if rules.unclean == before[n].unclean {
+	for _, t := range c.image.Topics() {
+		rules := c.rules(t)
+		if rules.unclean == wasUnclean[t.ID] {
 			continue
 		}
-		for m := range now.Partitions {
-			if change := editPartition(now.ID, &now.Partitions[m], rules).finish(); change != nil {
+		for n := range t.Partitions {
+			if change := editPartition(t.ID, &t.Partitions[n], rules).finish(); change != nil {
 				edits = append(edits, change)
 			}
 		}
 	}
 	c.image = was
 	c.propose(append(edits, changes...))
+}
+
+func changesUncleanElections(change metadata.Change) bool {
+	config, ok := change.(*metadata.ConfigChange)
+	return ok && config.Key == uncleanEnable
 }
 
 // minInSyncDefault stores this node's static min.insync.replicas in the metadata log, because all nodes must

@@ -253,26 +253,20 @@ func (c *Controller) propose() {
 	if c.inFlight || len(c.proposals) == 0 {
 		return
 	}
-	value := metadata.Encode(c.proposals[0].Changes)
-	size, n := len(value), 1
+	var changes []metadata.Change
+	size, n := 0, 0
 	for ; n < len(c.proposals); n++ {
 		size += len(metadata.Encode(c.proposals[n].Changes))
-		if size > maxEntryBytes {
+		if n > 0 && size > maxEntryBytes {
 			break
 		}
-	}
-	if n > 1 {
-		var changes []metadata.Change
-		for _, p := range c.proposals[:n] {
-			changes = append(changes, p.Changes...)
-		}
-		value = metadata.Encode(changes)
+		changes = append(changes, c.proposals[n].Changes...)
 	}
 	last := c.proposals[n-1].ID
 	generation := c.generation
 	c.proposals = c.proposals[n:]
 	c.inFlight = true
-	c.quorum.Propose(c.epoch, value, func(offset int64, err error) {
+	c.quorum.Propose(c.epoch, metadata.Encode(changes), func(offset int64, err error) {
 		image := c.cfg.Log.Image()
 		settle := func() { c.events.Put(func() { c.settle(generation, last, image, err) }) }
 		if err != nil {

@@ -82,7 +82,8 @@ func decodeCheckpoint(name string, data []byte) (*checkpoint, error) {
 	if err := proto.Unmarshal(voters, c.voters); err != nil {
 		return nil, fmt.Errorf("quorum: checkpoint %s: voters: %w", name, err)
 	}
-	c.state, _, err = valueOf(second)
+	state, err := onlyRecord(second)
+	c.state = state.Value
 	return c, err
 }
 

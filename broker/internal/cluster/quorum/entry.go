@@ -95,15 +95,6 @@ func controlOf(batch record.Batch) (kind int16, value []byte, err error) {
 	return int16(binary.BigEndian.Uint16(r.Key[2:])), r.Value, nil
 }
 
-// valueOf returns the value and the timestamp of a proposal.
-func valueOf(data []byte) (value []byte, timestamp int64, err error) {
-	r, err := onlyRecord(record.Batch(data))
-	if err != nil {
-		return nil, 0, err
-	}
-	return r.Value, r.Timestamp, nil
-}
-
 // onlyRecord returns a copy of the batch's single record.
 func onlyRecord(batch record.Batch) (record.Record, error) {
 	it := record.NewIterator(batch, len(batch))

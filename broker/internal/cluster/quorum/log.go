@@ -117,12 +117,9 @@ func beginVotes(cfg *Config) error {
 // bootstrap writes the initial, empty checkpoint, which is identical on all initial voters. Its index is 1, because
 // raft uses index 0 for an empty log.
 func bootstrap(cfg *Config) (*checkpoint, error) {
-	voters := &raftpb.ConfState{}
-	for _, r := range cfg.Voters {
-		voters.Voters = append(voters.Voters, r.raftID())
-	}
-	slices.Sort(voters.Voters)
-	c := &checkpoint{index: 1, term: 1, voters: voters}
+	empty := Seed{End: 1, Epoch: 1, Voters: cfg.Voters}
+	c := empty.checkpoint()
+	slices.Sort(c.voters.Voters)
 	return c, writeCheckpoint(cfg.FS, cfg.Dir, c)
 }
 

@@ -19,12 +19,11 @@ type Member struct {
 	raft *raft.RawNode
 	disk *disk
 
-	voters   *raftpb.ConfState
-	role     atomic.Int32 // a Role; safe for concurrent use
-	voted    atomic.Bool  // has been a voter at some point since startup; safe for concurrent use
-	unheard  atomic.Bool  // is a learner that no longer hears from any voter; safe for concurrent use
-	applied  uint64
-	readable atomic.Int64 // offset after the last applied entry; safe for concurrent use
+	voters  *raftpb.ConfState
+	role    atomic.Int32  // a Role; safe for concurrent use
+	voted   atomic.Bool   // has been a voter at some point since startup; safe for concurrent use
+	unheard atomic.Bool   // is a learner that no longer hears from any voter; safe for concurrent use
+	applied atomic.Uint64 // index of the last applied entry, which is also the offset after it; safe for concurrent use
 	// sinceEntries and sinceBytes count the applied entries since the last checkpoint.
 	sinceEntries int
 	sinceBytes   int64
@@ -66,11 +65,9 @@ func OpenMember(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &Member{cfg: cfg, disk: d, applied: start.index, leader: -1, epoch: -1, snapshots: map[uint64]int{}}
-	m.setVoters(start.voters)
-	m.readable.Store(int64(start.index))
-	if err := cfg.StateMachine.Restore(int64(start.index), int32(start.term), start.state); err != nil {
-		return nil, errors.Join(fmt.Errorf("quorum: restore checkpoint %s: %w", start.name(), err), d.close())
+	m := &Member{cfg: cfg, disk: d, leader: -1, epoch: -1, snapshots: map[uint64]int{}}
+	if err := m.restore(start); err != nil {
+		return nil, errors.Join(err, d.close())
 	}
 	m.raft, err = raft.NewRawNode(&raft.Config{
 		ID:                        m.self().raftID(),
@@ -268,21 +265,23 @@ func (m *Member) install(s *raftpb.Snapshot) error {
 	if err := m.disk.install(s); err != nil {
 		return err
 	}
-	meta := s.GetMetadata()
-	m.setVoters(raftpb.EnsureConfState(meta.GetConfState()))
-	m.applied = meta.GetIndex()
-	m.readable.Store(int64(m.applied))
+	return m.restore(checkpointOf(s))
+}
+
+// restore replaces the voters and the state machine's state with those of a checkpoint.
+func (m *Member) restore(c *checkpoint) error {
+	m.setVoters(c.voters)
+	m.applied.Store(c.index)
 	m.sinceEntries = 0
 	m.sinceBytes = 0
-	if err := m.cfg.StateMachine.Restore(int64(meta.GetIndex()), int32(meta.GetTerm()), s.GetData()); err != nil {
-		return fmt.Errorf("quorum: restore checkpoint from leader at %d: %w", meta.GetIndex(), err)
+	if err := m.cfg.StateMachine.Restore(int64(c.index), int32(c.term), c.state); err != nil {
+		return fmt.Errorf("quorum: restore checkpoint %s: %w", c.name(), err)
 	}
 	return nil
 }
 
 func (m *Member) apply(e *raftpb.Entry) error {
-	m.applied = e.GetIndex()
-	m.readable.Store(int64(m.applied))
+	m.applied.Store(e.GetIndex())
 	m.sinceEntries++
 	m.sinceBytes += int64(len(e.GetData()))
 	if e.GetType() != raftpb.EntryNormal {
@@ -291,12 +290,12 @@ func (m *Member) apply(e *raftpb.Entry) error {
 	if len(e.GetData()) == 0 {
 		return nil
 	}
-	value, timestamp, err := valueOf(e.GetData())
+	r, err := onlyRecord(e.GetData())
 	if err != nil {
 		return fmt.Errorf("quorum: committed entry %d: %w", e.GetIndex(), err)
 	}
 	offset := int64(e.GetIndex()) - 1
-	m.cfg.StateMachine.Apply(Entry{Offset: offset, Epoch: int32(e.GetTerm()), Timestamp: timestamp, Value: value})
+	m.cfg.StateMachine.Apply(Entry{Offset: offset, Epoch: int32(e.GetTerm()), Timestamp: r.Timestamp, Value: r.Value})
 	if len(m.waiting) > 0 && m.waiting[0].index == e.GetIndex() {
 		p := m.waiting[0]
 		m.waiting = m.waiting[1:]
@@ -318,7 +317,7 @@ func (m *Member) tellLeader() {
 	}
 	self := status.Lead == m.self().raftID()
 	if self {
-		if term, err := m.disk.Term(m.applied); err != nil || int32(term) != epoch {
+		if term, err := m.disk.Term(m.applied.Load()); err != nil || int32(term) != epoch {
 			leader, self = -1, false // report no leader until that entry has been applied
 		}
 		if leader == m.leader && epoch == m.epoch {
@@ -338,7 +337,7 @@ func (m *Member) maybeCheckpoint() error {
 	if !m.checkpointDue && m.sinceEntries < m.cfg.SnapshotEntries && m.sinceBytes < m.cfg.SnapshotBytes {
 		return nil
 	}
-	if err := m.disk.compact(m.applied, m.voters, m.cfg.StateMachine.Snapshot(), m.cfg.KeepEntries); err != nil {
+	if err := m.disk.compact(m.applied.Load(), m.voters, m.cfg.StateMachine.Snapshot(), m.cfg.KeepEntries); err != nil {
 		return err
 	}
 	m.sinceEntries = 0
@@ -370,7 +369,7 @@ func (m *Member) TransferLeadership() bool {
 // Offsets returns the first offset on disk and the offset after the last applied entry. Safe for
 // concurrent use.
 func (m *Member) Offsets() (start, end int64) {
-	return m.disk.log.StartOffset(), m.readable.Load()
+	return m.disk.log.StartOffset(), int64(m.applied.Load())
 }
 
 // Close fails pending requests and closes the log.

@@ -158,7 +158,8 @@ func TestMetadataTopicCanBeRead(t *testing.T) {
 		}
 		next++
 		if !b.IsControl() {
-			value, _, err := valueOf(b)
+			only, err := onlyRecord(b)
+			value := only.Value
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -125,11 +125,11 @@ func (l *Log) add(e *raftpb.Entry, seats seatSet) error {
 	if len(e.GetData()) == 0 { // a leader change
 		return nil
 	}
-	value, timestamp, err := valueOf(e.GetData())
+	r, err := onlyRecord(e.GetData())
 	if err != nil {
 		return fmt.Errorf("quorum: entry %d: %w", e.GetIndex(), err)
 	}
-	l.Entries = append(l.Entries, Entry{Offset: l.End - 1, Epoch: l.LastEpoch, Timestamp: timestamp, Value: value})
+	l.Entries = append(l.Entries, Entry{Offset: l.End - 1, Epoch: l.LastEpoch, Timestamp: r.Timestamp, Value: r.Value})
 	return nil
 }
 

@@ -32,7 +32,7 @@ type ReplicaStatus struct {
 
 // Status describes the quorum. Only the leader knows the progress of the others.
 func (m *Member) Status() Status {
-	s := Status{Leader: m.leader, Epoch: m.epoch, End: m.readable.Load()}
+	s := Status{Leader: m.leader, Epoch: m.epoch, End: int64(m.applied.Load())}
 	ends := map[uint64]int64{}
 	if m.isLeader {
 		m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) { ends[id] = int64(p.Match) })

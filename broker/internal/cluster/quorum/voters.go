@@ -177,19 +177,6 @@ func (m *Member) RemoveVoter(r Replica, done func(error)) {
 	}
 }
 
-// Forget removes a learner whose node was removed from the cluster.
-func (m *Member) Forget(r Replica, done func(error)) {
-	_, learners := m.Members()
-	switch {
-	case !m.isLeader:
-		done(ErrNotLeader)
-	case !slices.Contains(learners, r):
-		done(fmt.Errorf("%w: %s is not a learner", ErrNotMember, r))
-	default:
-		m.change([]*raftpb.ConfChangeSingle{singleChange(raftpb.ConfChangeRemoveNode, r)}, done)
-	}
-}
-
 // ForgetStopped removes one inactive learner whose broker is no longer known, because it was stopped and
 // unregistered. If that node comes back, it must Join again. Only the leader acts.
 func (m *Member) ForgetStopped(known func(node int32) bool) {
@@ -198,7 +185,8 @@ func (m *Member) ForgetStopped(known func(node int32) bool) {
 	}
 	_, learners := m.Members()
 	if n := slices.IndexFunc(learners, func(r Replica) bool { return r != m.self() && !m.active(r) && !known(r.Node) }); n >= 0 {
-		m.Forget(learners[n], func(error) {}) // the next call tries it again
+		remove := singleChange(raftpb.ConfChangeRemoveNode, learners[n])
+		m.change([]*raftpb.ConfChangeSingle{remove}, func(error) {}) // the next call tries it again
 	}
 }
 

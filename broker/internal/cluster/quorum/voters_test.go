@@ -189,7 +189,6 @@ func TestChangesThatAreRefused(t *testing.T) {
 	refused("a voter that is one", ErrAlreadyVoter, func(done func(error)) { leader.AddVoter(follower, done) })
 	refused("an unknown voter", ErrNotMember, func(done func(error)) { leader.AddVoter(Replica{9, 9}, done) })
 	refused("no voter", ErrNotMember, func(done func(error)) { leader.RemoveVoter(Replica{9, 9}, done) })
-	refused("no learner", ErrNotMember, func(done func(error)) { leader.Forget(follower, done) })
 	refused("not the leader", ErrNotLeader, func(done func(error)) { c.node(follower.Node).member.RemoveVoter(follower, done) })
 	refused("the id of a node that runs", ErrNodeInUse, func(done func(error)) {
 		leader.Join(JoinRequest{Directory: 7, Node: follower.Node}, func(_ Replica, err error) { done(err) })
