@@ -1,6 +1,8 @@
 package limit
 
 import (
+	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -26,8 +28,8 @@ type Lobby struct {
 	cpu sync.Mutex // lets only one TLS handshake use the CPU at a time
 
 	mu    sync.Mutex
-	conns []*Conn // oldest first
-	hosts map[netip.Prefix]int
+	conns []*Conn              // oldest first
+	hosts Shares[netip.Prefix] // number of connections
 	bytes int
 }
 
@@ -49,13 +51,10 @@ func (l *Lobby) Enter(conn net.Conn) *Conn {
 	c := &Conn{Conn: conn, lobby: l, host: hostOf(conn.RemoteAddr())}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.hosts == nil {
-		l.hosts = map[netip.Prefix]int{}
-	}
 	l.conns = append(l.conns, c)
-	l.hosts[c.host]++
+	l.hosts.Add(c.host, 1)
 	if len(l.conns) > places {
-		l.evict(func(a, b *Conn) int { return l.hosts[a.host] - l.hosts[b.host] })
+		l.evict(func(a, b *Conn) int { return l.hosts.Held(a.host) - l.hosts.Held(b.host) })
 	}
 	return c
 }
@@ -85,10 +84,7 @@ func (l *Lobby) remove(c *Conn) {
 	c.left = true
 	l.bytes -= c.bytes
 	l.conns = slices.DeleteFunc(l.conns, func(x *Conn) bool { return x == c })
-	l.hosts[c.host]--
-	if l.hosts[c.host] == 0 {
-		delete(l.hosts, c.host)
-	}
+	l.hosts.Add(c.host, -1)
 }
 
 // Await waits for the peer's first byte. Call it before the first Read, so that no handshake buffers are allocated
@@ -132,4 +128,20 @@ func (c *Conn) Admit() {
 func (c *Conn) Close() error {
 	c.Admit()
 	return c.Conn.Close()
+}
+
+// ReadFrame reads a frame with a 4-byte length prefix from a peer that hasn't authenticated yet. If the frame claims more
+// than maxBytes, ReadFrame allocates nothing and returns an error that wraps tooLarge.
+func ReadFrame(r io.Reader, maxBytes int, tooLarge error) ([]byte, error) {
+	var head [4]byte
+	if _, err := io.ReadFull(r, head[:]); err != nil {
+		return nil, err
+	}
+	size := binary.BigEndian.Uint32(head[:])
+	if int64(size) > int64(maxBytes) {
+		return nil, fmt.Errorf("frame of %d bytes: %w", size, tooLarge)
+	}
+	frame := make([]byte, size)
+	_, err := io.ReadFull(r, frame)
+	return frame, err
 }

@@ -12,6 +12,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"github.com/leatlog/leat/broker/internal/access/limit"
 )
 
 const (
@@ -86,16 +88,8 @@ func writeHello(w io.Writer, h hello) error {
 }
 
 func readHello(r io.Reader) (data []byte, h hello, err error) {
-	var size [4]byte
-	if _, err := io.ReadFull(r, size[:]); err != nil {
-		return nil, h, err
-	}
-	n := binary.BigEndian.Uint32(size[:])
-	if n > maxHello {
-		return nil, h, fmt.Errorf("%w: frame of %d bytes in the handshake", ErrRefused, n)
-	}
-	data = make([]byte, n)
-	if _, err := io.ReadFull(r, data); err != nil {
+	data, err = limit.ReadFrame(r, maxHello, ErrRefused)
+	if err != nil {
 		return nil, h, err
 	}
 	if err := json.Unmarshal(data, &h); err != nil {

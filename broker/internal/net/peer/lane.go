@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -21,8 +22,7 @@ type lane struct {
 	connecting sync.Mutex // held while a goroutine connects
 	pause      redial     // guarded by connecting
 
-	mu   sync.Mutex
-	open *session
+	open atomic.Pointer[session]
 }
 
 // session is one connection of a lane.
@@ -76,12 +76,12 @@ func (l *lane) request(ctx context.Context, request kmsg.Request) (kmsg.Response
 
 // session returns the open session, or connects.
 func (l *lane) session(ctx context.Context) (*session, error) {
-	if s := l.current(); s != nil {
+	if s := l.open.Load(); s != nil {
 		return s, nil
 	}
 	l.connecting.Lock()
 	defer l.connecting.Unlock()
-	if s := l.current(); s != nil {
+	if s := l.open.Load(); s != nil {
 		return s, nil
 	}
 	if !l.pause.wait(ctx) {
@@ -110,32 +110,20 @@ func (l *lane) session(ctx context.Context) (*session, error) {
 		conn.Close()
 		return nil, ErrClosed
 	}
-	l.mu.Lock()
-	l.open = s
-	l.mu.Unlock()
+	l.open.Store(s)
 	c.tasks.Go(func() { l.dropSession(s, s.read()) })
 	return s, nil
 }
 
-func (l *lane) current() *session {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.open
-}
-
 // drop closes the open session.
 func (l *lane) drop(err error) {
-	if s := l.current(); s != nil {
+	if s := l.open.Load(); s != nil {
 		l.dropSession(s, err)
 	}
 }
 
 func (l *lane) dropSession(s *session, err error) {
-	l.mu.Lock()
-	if l.open == s {
-		l.open = nil
-	}
-	l.mu.Unlock()
+	l.open.CompareAndSwap(s, nil)
 	s.end(err)
 }
 

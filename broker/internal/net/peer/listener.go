@@ -1,20 +1,21 @@
 package peer
 
 import (
-	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/access/limit"
-	"github.com/leatlog/leat/internal/wake"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // ListenerConfig configures a [Listener].
@@ -52,13 +53,11 @@ type Listener struct {
 	net.Listener
 	cfg    ListenerConfig
 	accept chan net.Conn
-	closed chan struct{}
+	ctx    context.Context // ends when the listener stops accepting, and its cause says why
+	stop   context.CancelCauseFunc
 	tasks  sync.WaitGroup
 	lobby  limit.Lobby
-
-	mu   sync.Mutex
-	err  error // why accepting ended
-	open map[net.Conn]bool
+	open   atomic.Int32 // number of connections in serve
 }
 
 // maxPeers limits the total number of pending handshakes and message connections.
@@ -69,7 +68,8 @@ func NewListener(inner net.Listener, cfg ListenerConfig) *Listener {
 	if cfg.Keys == nil {
 		cfg.Keys = noKeys
 	}
-	l := &Listener{Listener: inner, cfg: cfg, accept: make(chan net.Conn), closed: make(chan struct{}), open: map[net.Conn]bool{}}
+	l := &Listener{Listener: inner, cfg: cfg, accept: make(chan net.Conn)}
+	l.ctx, l.stop = context.WithCancelCause(context.Background())
 	l.tasks.Go(l.run)
 	return l
 }
@@ -83,44 +83,26 @@ func (l *Listener) run() {
 			var temporary interface{ Temporary() bool }
 			if errors.As(err, &temporary) && temporary.Temporary() {
 				l.cfg.Logger.Warn().Err(err).Msg("cannot accept a connection from another node: close clients or raise the limit of open files")
-				select { // retrying at once would use a whole CPU until a file descriptor is free
-				case <-time.After(acceptPause):
-				case <-l.closed:
-				}
+				pause.For(l.ctx, acceptPause) // retrying at once would use a whole CPU until a file descriptor is free
 				continue
 			}
-			l.mu.Lock()
-			l.err = err
-			l.mu.Unlock()
-			l.shut()
+			l.stop(err)
 			return
 		}
-		if guest := l.lobby.Enter(conn); l.note(guest) {
-			l.tasks.Go(func() { l.serve(guest) })
+		if l.open.Load() >= maxPeers {
+			conn.Close()
+			continue
 		}
+		l.open.Add(1)
+		guest := l.lobby.Enter(conn)
+		l.tasks.Go(func() { l.serve(guest) })
 	}
-}
-
-// note registers a connection, so that Close can close it. It reports false if it refused the connection.
-func (l *Listener) note(conn net.Conn) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if wake.IsClosed(l.closed) || len(l.open) >= maxPeers {
-		conn.Close()
-		return false
-	}
-	l.open[conn] = true
-	return true
-}
-
-func (l *Listener) forget(conn net.Conn) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.open, conn)
 }
 
 func (l *Listener) serve(guest *limit.Conn) {
-	defer l.forget(guest)
+	defer l.open.Add(-1)
+	keepOpen := context.AfterFunc(l.ctx, func() { guest.Close() })
+	defer keepOpen() // a connection that was handed over outlives the listener
 	conn, theirs, err := l.handshake(guest)
 	if err != nil {
 		guest.Close()
@@ -138,7 +120,7 @@ func (l *Listener) serve(guest *limit.Conn) {
 	if theirs.Lane != messageLane {
 		select {
 		case l.accept <- conn:
-		case <-l.closed:
+		case <-l.ctx.Done():
 			conn.Close()
 		}
 		return
@@ -178,30 +160,15 @@ func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.accept:
 		return conn, nil
-	case <-l.closed:
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return nil, cmp.Or(l.err, net.ErrClosed)
-	}
-}
-
-// shut stops accepting and closes the connections for messages.
-func (l *Listener) shut() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if wake.IsClosed(l.closed) {
-		return
-	}
-	close(l.closed)
-	for conn := range l.open {
-		conn.Close()
+	case <-l.ctx.Done():
+		return nil, context.Cause(l.ctx)
 	}
 }
 
 // Close closes the listener and the connections for messages. It does not close connections that
 // Accept returned.
 func (l *Listener) Close() error {
-	l.shut()
+	l.stop(net.ErrClosed)
 	err := l.Listener.Close()
 	l.tasks.Wait()
 	if errors.Is(err, net.ErrClosed) {

@@ -5,11 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/broker/internal/access/limit"
 	"github.com/leatlog/leat/broker/internal/access/login"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -82,7 +82,7 @@ func (c *conn) sasl(socket net.Conn, ticket *login.Ticket) error {
 	s := c.session
 	bare := false // after SaslHandshake version 0, messages have no header
 	for range maxLoginRequests {
-		frame, err := readLoginFrame(socket, s.policy.MessageBytes)
+		frame, err := limit.ReadFrame(socket, s.policy.MessageBytes, login.ErrTooMuch)
 		if err != nil {
 			return err
 		}
@@ -144,18 +144,4 @@ func (c *conn) answerBeforeLogin(frame []byte, ticket *login.Ticket) (request *w
 		response = <-answered
 	}
 	return request, response, nil
-}
-
-func readLoginFrame(r io.Reader, limit int) ([]byte, error) {
-	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, err
-	}
-	size := binary.BigEndian.Uint32(head[:])
-	if int64(size) > int64(limit) {
-		return nil, fmt.Errorf("request of %d bytes: %w", size, login.ErrTooMuch)
-	}
-	frame := make([]byte, size)
-	_, err := io.ReadFull(r, frame)
-	return frame, err
 }

@@ -46,9 +46,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/access/login"
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/internal/wake"
 )
 
 // ErrClosed is returned by [Server.Serve] after [Server.Shutdown].
@@ -304,17 +304,12 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	for _, c := range conns {
 		c.drain()
 	}
-	done := make(chan struct{})
-	go func() {
-		s.goroutine.Wait()
-		close(done)
-	}()
-	if wake.Await(ctx, done) {
+	if background.Await(ctx, s.goroutine.Wait) == nil {
 		return nil
 	}
 	for _, c := range conns {
 		c.close(ctx.Err())
 	}
-	<-done
+	s.goroutine.Wait()
 	return ctx.Err()
 }
