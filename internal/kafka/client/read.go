@@ -33,6 +33,31 @@ func (c *Client) ReadCommitted(ctx context.Context, p Partition, from, to int64,
 	return c.readRetained(ctx, p, from, to, true, each)
 }
 
+// EachPartition calls each for a topic's partitions in order, until the first error. A missing topic has no partitions.
+func (c *Client) EachPartition(ctx context.Context, topic string, each func(Partition) error) error {
+	topics, err := c.Topics(ctx, topic)
+	if err != nil || topics[topic] == nil {
+		return err
+	}
+	for _, p := range topics[topic].All() {
+		if err := each(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ReadTopic reads all of a topic's committed records, one partition after the other. The topic need not exist. If the
+// callback returns [io.EOF], ReadTopic continues with the next partition.
+func (c *Client) ReadTopic(ctx context.Context, topic string, each func(*record.Record) error) error {
+	return c.EachPartition(ctx, topic, func(p Partition) error {
+		if err := c.ReadCommitted(ctx, p, 0, LatestOffset, each); err != nil {
+			return fmt.Errorf("read %v: %w", p, err)
+		}
+		return nil
+	})
+}
+
 // HasRecord reports whether [Client.ReadToEnd] finds a wanted record. It stops at the first one.
 func (c *Client) HasRecord(ctx context.Context, p Partition, from int64, isWanted func(*record.Record) bool) (found bool, err error) {
 	_, err = c.ReadToEnd(ctx, p, from, func(r *record.Record) error {
