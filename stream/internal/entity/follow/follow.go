@@ -5,6 +5,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,10 +74,11 @@ type Topic struct {
 	endIntact context.CancelFunc
 }
 
-// Connect returns a client for work on a topic.
-func Connect(to stream.Config, topic string) (*client.Client, error) {
+// Connect returns a client for work on an entity or a vault. Like an app, it waits a minute for the brokers by default.
+func Connect(to stream.Config, clientID string) (*client.Client, error) {
 	return client.New(client.Config{
-		Bootstrap: to.Bootstrap, Dialer: to.Dialer, TLS: to.TLS, SASL: to.SASL, ClientID: topic, Logger: to.Logger, RetryTimeout: to.StartTimeout,
+		Bootstrap: to.Bootstrap, Dialer: to.Dialer, TLS: to.TLS, SASL: to.SASL,
+		ClientID: clientID, Logger: to.Logger, RetryTimeout: cmp.Or(to.StartTimeout, time.Minute),
 	})
 }
 
