@@ -156,9 +156,6 @@ func samePrograms(a, b *Program) bool {
 
 // Members returns the number of processes that an app has.
 func Members(ctx context.Context, c *client.Client, app string) (int, error) {
-	if app == "" {
-		return 0, nil
-	}
 	group, err := plantopic.DescribeGroup(ctx, c, app)
 	if err != nil {
 		return 0, err

@@ -7,7 +7,6 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/statekey"
 )
 
 // FindGaps reads all of an entity's events, and returns a [Loss] if a key's versions have a gap. Compaction leaves such
@@ -17,15 +16,11 @@ import (
 // transaction, as apps and imports do, or if the partition lacks offsets that no commit marker explains.
 func FindGaps(ctx context.Context, c *client.Client, entity string) error {
 	o := EventsOf(entity)
-	topics, err := c.Topics(ctx, o.Topic)
-	if err != nil || topics[o.Topic] == nil {
-		return err
-	}
 	var versions Sequence
-	for _, p := range topics[o.Topic].All() { // a rescale moves keys only to higher partitions
+	return c.EachPartition(ctx, o.Topic, func(p client.Partition) error { // a rescale moves keys only to higher partitions
 		var next int64
 		var mayFollowMarker, lacksOffsets bool
-		if err := c.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
+		return c.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
 			if r.Offset > next && !mayFollowMarker && !r.Transactional {
 				lacksOffsets = true
 			}
@@ -35,11 +30,8 @@ func FindGaps(ctx context.Context, c *client.Client, entity string) error {
 				return &Loss{o, Compacted}
 			}
 			return nil
-		}); err != nil {
-			return err
-		}
-	}
-	return nil
+		})
+	})
 }
 
 // RecordGaps is like [FindGaps], but also notes a loss in the catalog, so that nobody else has to read the events.
@@ -73,8 +65,8 @@ func (s *Sequence) Add(r *plan.Record) (followsGap bool) {
 		s.ahead = map[eventID]bool{}
 	}
 	key := string(r.Key)
-	version, isEvent := statekey.EventVersion(r.Value)
-	if !isEvent || r.Key == nil || version <= s.last[key] {
+	version := versionOf(r)
+	if version <= s.last[key] {
 		return false
 	}
 	s.ahead[eventID{key, version}] = true

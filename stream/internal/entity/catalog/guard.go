@@ -11,7 +11,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
-	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/report"
@@ -239,9 +238,8 @@ func (g *Guard) checkEvents(ctx context.Context, types []entityinfo.Type, since 
 			var h head
 			_ = json.Unmarshal(r.Value, &h) // invalid JSON counts as an unknown type
 			i := slices.IndexFunc(types, func(t entityinfo.Type) bool { return t.Name == h.Type })
-			_, isEvent := statekey.EventVersion(r.Value)
 			otherType := i < 0 && types != nil
-			if !isEvent || r.Key == nil || failed[h.Type] || otherType {
+			if !isEvent(r) || failed[h.Type] || otherType {
 				return nil
 			}
 			what := fmt.Sprintf("it does not understand the events of the type %.100q", h.Type)

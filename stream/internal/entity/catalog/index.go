@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/statekey"
 )
 
 // Index decides which record is authoritative when an event partition has several with the same key and version. It
@@ -21,10 +20,7 @@ type Index struct {
 type indexed struct{ version, offset int64 }
 
 func (x *Index) find(r *plan.Record) (version int64, i int, found bool) {
-	version, isEvent := statekey.EventVersion(r.Value)
-	if !isEvent || r.Key == nil {
-		return 0, 0, false
-	}
+	version = versionOf(r)
 	i, found = slices.BinarySearchFunc(x.keys[string(r.Key)], version, func(e indexed, v int64) int { return cmp.Compare(e.version, v) })
 	return version, i, found
 }

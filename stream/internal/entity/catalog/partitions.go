@@ -100,10 +100,15 @@ func findSplits(ctx context.Context, c *client.Client, events string, from, to i
 	return growth, nil
 }
 
-func isEvent(r *plan.Record) bool {
-	_, hasVersion := statekey.EventVersion(r.Value)
-	return hasVersion && r.Key != nil
+// versionOf returns the version of the event in a record, or 0 if the record isn't an event.
+func versionOf(r *plan.Record) int64 {
+	if version, ok := statekey.EventVersion(r.Value); ok && r.Key != nil {
+		return version
+	}
+	return 0
 }
+
+func isEvent(r *plan.Record) bool { return versionOf(r) > 0 }
 
 // RecordSplit adds a rescale to an entity's catalog, unless it is already there. The entity's app must be stopped.
 func RecordSplit(ctx context.Context, c *client.Client, entity string, from, to int32) error {

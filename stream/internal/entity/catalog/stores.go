@@ -71,19 +71,9 @@ func LostStores(ctx context.Context, c *client.Client, entity string) (string, e
 // hasRecordedEvents reports whether an app or an import has written one of the partitions' first events. Unlike a mirror,
 // they use transactions.
 func hasRecordedEvents(ctx context.Context, c *client.Client, entity string) (found bool, err error) {
-	name := EventsOf(entity).Topic
-	topics, err := c.Topics(ctx, name)
-	if err != nil || topics[name] == nil {
-		return false, err
-	}
-	for _, p := range topics[name].All() {
-		err := c.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
-			found = found || r.Transactional
-			return io.EOF // one record is enough
-		})
-		if err != nil {
-			return false, err
-		}
-	}
-	return found, nil
+	err = c.ReadTopic(ctx, EventsOf(entity).Topic, func(r *plan.Record) error {
+		found = found || r.Transactional
+		return io.EOF // one record is enough
+	})
+	return found, err
 }

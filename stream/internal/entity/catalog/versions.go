@@ -30,38 +30,24 @@ func StatesTopic(entity, app string) string {
 // KnownVersions returns the highest version that each key is known to have reached, without reading any event. It uses
 // the snapshots and the recent commands' outcomes, which are committed together with the events. app may be "".
 func KnownVersions(ctx context.Context, c *client.Client, entity, app string) (map[string]int64, error) {
-	outcomes := entityinfo.Outcomes.Of(entity)
-	names := []string{outcomes}
-	if app != "" {
-		names = append(names, StatesTopic(entity, app))
-	}
-	topics, err := c.Topics(ctx, names...)
-	if err != nil {
-		return nil, err
-	}
 	known := map[string]int64{}
-	for name, t := range topics {
-		versionIn := snapshotVersion
-		if name == outcomes {
-			versionIn = outcomeVersion
-		}
-		for _, p := range t.All() {
-			err := c.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
-				key, version, err := versionIn(r)
-				if err != nil {
-					return fmt.Errorf("offset %d: %w", r.Offset, err)
-				}
-				if version > known[key] {
-					known[key] = version
-				}
-				return nil
-			})
+	learnFrom := func(topic string, versionIn func(*plan.Record) (string, int64, error)) error {
+		return c.ReadTopic(ctx, topic, func(r *plan.Record) error {
+			key, version, err := versionIn(r)
 			if err != nil {
-				return nil, fmt.Errorf("read the versions in %v: %w", p, err)
+				return fmt.Errorf("the version at offset %d: %w", r.Offset, err)
 			}
-		}
+			if version > known[key] {
+				known[key] = version
+			}
+			return nil
+		})
 	}
-	return known, nil
+	err := learnFrom(entityinfo.Outcomes.Of(entity), outcomeVersion)
+	if err == nil && app != "" {
+		err = learnFrom(StatesTopic(entity, app), snapshotVersion)
+	}
+	return known, err
 }
 
 // WrittenPartitions returns the partitions of the recorded events topic that held records at the app's last commits.

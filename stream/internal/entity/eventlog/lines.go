@@ -17,15 +17,10 @@ import (
 // MaxLineBytes leaves room for spaces and escapes in the largest event.
 const MaxLineBytes = 8 << 20
 
-// lineRef locates a line in the file that is being imported.
+// lineRef locates a line in the file that is being imported, and holds what the lines are sorted by.
 type lineRef struct {
 	offset int64
 	size   int
-	rank
-}
-
-// rank is the key by which lines are sorted.
-type rank struct {
 	// timeMS is the event's time, or afterAllEvents if the line is a [note].
 	timeMS int64
 	// version is only set if the file's lines may be in any order. Otherwise events with the same time keep their order.
@@ -59,11 +54,11 @@ func (im *importing) eachLine(ctx context.Context, file io.ReadSeeker, eachNote 
 		if len(bytes.TrimSpace(s.Bytes())) == 0 {
 			continue
 		}
-		rank, err := im.takeLine(ctx, s.Bytes(), eachNote, each)
+		ref, err := im.takeLine(ctx, start, s.Bytes(), eachNote, each)
 		if err != nil {
 			return fmt.Errorf("line %d: %w", number, err)
 		}
-		im.lines = append(im.lines, lineRef{offset: start, size: len(s.Bytes()), rank: rank})
+		im.lines = append(im.lines, ref)
 	}
 	if s.Err() != nil {
 		return fmt.Errorf("line %d: %w", number, s.Err())
@@ -88,15 +83,16 @@ func (im *importing) eachLineByTime(ctx context.Context, file io.ReadSeeker, eac
 		if _, err := io.ReadFull(file, line); err != nil {
 			return fmt.Errorf("read the file again: %w", err)
 		}
-		if _, err := im.takeLine(ctx, line, eachNote, each); err != nil {
+		if _, err := im.takeLine(ctx, ref.offset, line, eachNote, each); err != nil {
 			return fmt.Errorf("the line at byte %d: %w", ref.offset, err)
 		}
 	}
 	return nil
 }
 
-// takeLine decodes a line and passes it to eachNote or each.
-func (im *importing) takeLine(ctx context.Context, line []byte, eachNote noteFunc, each eventFunc) (r rank, err error) {
+// takeLine decodes the line at an offset, and passes it to eachNote or each.
+func (im *importing) takeLine(ctx context.Context, offset int64, line []byte, eachNote noteFunc, each eventFunc) (lineRef, error) {
+	r := lineRef{offset: offset, size: len(line), timeMS: afterAllEvents}
 	if err := ctx.Err(); err != nil {
 		return r, err
 	}
@@ -109,7 +105,7 @@ func (im *importing) takeLine(ctx context.Context, line []byte, eachNote noteFun
 		return r, each(e)
 	}
 	if n, ok := parseNote(line); ok {
-		return rank{timeMS: afterAllEvents}, eachNote(ctx, n)
+		return r, eachNote(ctx, n)
 	}
 	return r, err
 }

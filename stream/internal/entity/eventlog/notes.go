@@ -11,7 +11,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -99,23 +98,22 @@ func (l *Log) countPending(ctx context.Context) (pendingWork, error) {
 	if err != nil || topic == nil {
 		return pendingWork{}, err
 	}
+	// A rescale moves rows only to higher partitions, so a moved row is read after its tombstone in the previous partition.
+	rows := map[string]bool{}
+	if err := l.Client.ReadTopic(ctx, topic.Name, func(r *plan.Record) error {
+		if r.Value == nil {
+			delete(rows, string(r.Key))
+		} else {
+			rows[string(r.Key)] = true
+		}
+		return nil
+	}); err != nil {
+		return pendingWork{}, err
+	}
 	counts := map[string]int{}
-	for _, p := range topic.All() {
-		rows := map[string]bool{}
-		if err := l.Client.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
-			if r.Value == nil {
-				delete(rows, string(r.Key))
-			} else {
-				rows[string(r.Key)] = true
-			}
-			return nil
-		}); err != nil {
-			return pendingWork{}, fmt.Errorf("read %v: %w", p, err)
-		}
-		for key := range rows {
-			kind, _, _ := entityinfo.SplitPendingKey([]byte(key))
-			counts[kind]++
-		}
+	for key := range rows {
+		kind, _, _ := entityinfo.SplitPendingKey([]byte(key))
+		counts[kind]++
 	}
 	return pendingWork{Timeouts: counts[entityinfo.TimeoutRow], Calls: counts[entityinfo.CallRow], Parked: counts[entityinfo.ParkedRow], TopicID: plantopic.TopicID(topic.ID)}, nil
 }

@@ -41,28 +41,18 @@ func (c decidedCommand) decode() (o entityinfo.Outcome, err error) {
 
 // eachDecided passes the rows in the decided topic to a function. The topic need not exist.
 func (l *Log) eachDecided(ctx context.Context, each func(decidedCommand, entityinfo.Outcome) error) error {
-	topics, err := l.Client.Topics(ctx, l.decidedTopic())
-	if err != nil || topics[l.decidedTopic()] == nil {
-		return err
-	}
-	partitions := topics[l.decidedTopic()].All()
-	for _, p := range partitions {
-		if err := l.Client.ReadCommitted(ctx, p, 0, client.LatestOffset, func(r *plan.Record) error {
-			key, id, isRow := entityinfo.SplitOutcomeKey(r.Key)
-			if !isRow || r.Value == nil {
-				return nil
-			}
-			command := decidedCommand{Key: key, ID: id, Outcome: r.Value}
-			o, err := command.decode()
-			if err != nil {
-				return err
-			}
-			return each(command, o)
-		}); err != nil {
-			return fmt.Errorf("read %v: %w", p, err)
+	return l.Client.ReadTopic(ctx, l.decidedTopic(), func(r *plan.Record) error {
+		key, id, isRow := entityinfo.SplitOutcomeKey(r.Key)
+		if !isRow || r.Value == nil {
+			return nil
 		}
-	}
-	return nil
+		command := decidedCommand{Key: key, ID: id, Outcome: r.Value}
+		o, err := command.decode()
+		if err != nil {
+			return err
+		}
+		return each(command, o)
+	})
 }
 
 // exportOutcomes writes a note for each stream command that recorded no event.

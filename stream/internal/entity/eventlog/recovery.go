@@ -32,8 +32,11 @@ func (l *Log) CheckComplete(ctx context.Context, rescued, newest map[string]int6
 	if err != nil {
 		return err
 	}
-	known, err := catalog.KnownVersions(ctx, l.Client, l.Entity.Name, app)
-	if err != nil {
+	known, knownErr := catalog.KnownVersions(ctx, l.Client, l.Entity.Name, app)
+	written, writtenErr := catalog.WrittenPartitions(ctx, l.Client, l.Entity.Name, app)
+	ofEvents, eventsErr := catalog.DamageIfEverWritten(ctx, l.Client, l.topic())
+	ofSnapshots, snapshotsErr := catalog.DamageIfEverWritten(ctx, l.Client, catalog.StatesTopic(l.Entity.Name, app))
+	if err := cmp.Or(knownErr, writtenErr, eventsErr, snapshotsErr); err != nil {
 		return fmt.Errorf("it is unknown whether events are missing: %w", err)
 	}
 	hasSnapshots := len(known) > 0
@@ -57,10 +60,6 @@ func (l *Log) CheckComplete(ctx context.Context, rescued, newest map[string]int6
 	if len(short) > 0 {
 		missing = append(missing, fmt.Sprintf("events of %d keys are missing (%s)", len(short), strings.Join(short[:min(len(short), listedKeys)], ", ")))
 	}
-	written, err := catalog.WrittenPartitions(ctx, l.Client, l.Entity.Name, app)
-	if err != nil {
-		return fmt.Errorf("it is unknown whether events are missing: %w", err)
-	}
 	for key := range known {
 		written[client.PartitionOf([]byte(key), count)] = true
 	}
@@ -78,11 +77,6 @@ func (l *Log) CheckComplete(ctx context.Context, rescued, newest map[string]int6
 		missing = append(missing, fmt.Sprintf("there are no events of partitions %v", slices.Sorted(maps.Keys(written))))
 	}
 	// What remains of a cut topic may look complete, although whole keys are gone. Only intact snapshots would name them.
-	ofEvents, eventsErr := catalog.DamageIfEverWritten(ctx, l.Client, l.topic())
-	ofSnapshots, snapshotsErr := catalog.DamageIfEverWritten(ctx, l.Client, catalog.StatesTopic(l.Entity.Name, app))
-	if err := cmp.Or(eventsErr, snapshotsErr); err != nil {
-		return fmt.Errorf("it is unknown whether events are missing: %w", err)
-	}
 	if ofEvents == catalog.Truncated && ofSnapshots != "" {
 		missing = append(missing, "the snapshots are lost too, so whole keys may be missing unless you have exported an up-to-date state directory")
 	}
@@ -209,16 +203,7 @@ var errPendingLost = fmt.Errorf("the entity's %s topic is gone too, so any pendi
 
 // EachRemaining calls each for every event in the topic, which need not exist.
 func (l *Log) EachRemaining(ctx context.Context, each func(*plan.Record) error) error {
-	topics, err := l.Client.Topics(ctx, l.topic())
-	if err != nil || topics[l.topic()] == nil {
-		return err
-	}
-	for _, p := range topics[l.topic()].All() {
-		if err := l.Each(ctx, p, each); err != nil {
-			return err
-		}
-	}
-	return nil
+	return l.Client.EachPartition(ctx, l.topic(), func(p client.Partition) error { return l.Each(ctx, p, each) })
 }
 
 // deleteRemainder deletes what is left of a lost topic. Adding to it would put old events after newer ones.
@@ -295,10 +280,6 @@ func (l *Log) EachLacking(ctx context.Context, store state.Reader, each func(eve
 }
 
 // EachStored calls each for the events in a local store, by key and version.
-func EachStored(store state.Reader, each func(event []byte) error) (err error) {
-	scanErr := store.Scan(nil, nil, false, func(_, event []byte) bool {
-		err = each(event)
-		return err == nil
-	})
-	return cmp.Or(scanErr, err)
+func EachStored(store state.Reader, each func(event []byte) error) error {
+	return statekey.EachRow(store, nil, nil, func(_, event []byte) error { return each(event) })
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/entity/eventlog"
 	"github.com/leatlog/leat/stream/internal/health/status"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 const (
@@ -76,12 +77,12 @@ func WarnOfUnanswered(log zerolog.Logger, unanswered error) {
 }
 
 func (ps Processes) members(ctx context.Context) ([]client.GroupMember, error) {
-	if count, err := catalog.Members(ctx, ps.Client, ps.App); err != nil || count == 0 {
-		return nil, err
+	if ps.App == "" {
+		return nil, nil
 	}
 	began := time.Now()
 	for range pause.Every(ctx, 100*time.Millisecond) {
-		group, err := ps.Client.DescribeGroup(ctx, ps.App)
+		group, err := plantopic.DescribeGroup(ctx, ps.Client, ps.App)
 		if err != nil {
 			return nil, err
 		}
