@@ -47,26 +47,22 @@ type operator struct {
 	pending       *rawStore
 	snapshotSerde snapshotSerde
 	replies       *topology.Output[string, reply]
-	// peers are the entities to which this one sends messages.
-	peers []peer
-}
-
-type peer struct {
-	def    *definition
-	output *topology.Output[string, message]
+	// peers are the entities to which this one sends messages. outputs has the output that leads to each of them, by name.
+	peers   []*definition
+	outputs map[string]*topology.Output[string, message]
 }
 
 func newOperator(d *definition, all []*definition) *operator {
 	op := &operator{
 		def: d, outcomes: outcomesStore(d.name), decided: decidedStore(d.name), replies: topology.NewOutput[string, reply]("replies", nil, nil),
-		snapshotSerde: newSnapshotSerde(d),
+		snapshotSerde: newSnapshotSerde(d), outputs: map[string]*topology.Output[string, message]{},
 	}
 	op.snapshots = topology.NewKeyValueStore[string, *snapshot](entityinfo.States.Of(d.name), serde.String, op.snapshotSerde).SameKeys()
 	op.pending = op.pendingStore()
-	op.routeRows()
 	for _, other := range all {
 		if d.sendsTo(other) {
-			op.peers = append(op.peers, peer{other, topology.NewOutput[string, message]("to-"+other.name, nil, nil)})
+			op.peers = append(op.peers, other)
+			op.outputs[other.name] = topology.NewOutput[string, message]("to-"+other.name, nil, nil)
 		}
 	}
 	return op
@@ -95,7 +91,7 @@ func (op *operator) addTo(t *topology.Topology) {
 		Outputs: []topology.ProcessorOutput{op.replies},
 	}
 	for _, to := range op.peers {
-		p.Outputs = append(p.Outputs, to.output)
+		p.Outputs = append(p.Outputs, op.outputs[to.name])
 	}
 	// Skip records that the source rejects, so that a caller can't stop the entity with a bad record. The outputs always
 	// use Fail, regardless of the topology's error policy, because a decision must never be partly applied.
@@ -105,16 +101,6 @@ func (op *operator) addTo(t *topology.Topology) {
 	processed := t.From(d.messagesTopic(), skip, topology.Feedback()).Process(p, topology.Named(d.name), topology.AnyOrder())
 	processed.Output(op.replies).To(d.repliesTopic(), fail)
 	for _, to := range op.peers {
-		processed.Output(to.output).To(to.def.messagesTopic(), fail)
+		processed.Output(op.outputs[to.name]).To(to.messagesTopic(), fail)
 	}
-}
-
-// peer returns the output that sends messages to the named entity, or nil if there is none.
-func (op *operator) peer(name string) *topology.Output[string, message] {
-	for _, p := range op.peers {
-		if p.def.name == name {
-			return p.output
-		}
-	}
-	return nil
 }

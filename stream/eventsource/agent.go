@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 )
@@ -75,7 +76,7 @@ func (op *operator) pendingStore() *rawStore {
 	for r := range op.def.handlers {
 		waits = waits || r.kind == kindTimeout || r.kind == kindResult
 	}
-	store := newRawStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(pending)"})
+	store := newRawStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(pending)"}, ownerOfPending)
 	store.SetAgent(waits, op.newAgent)
 	return store
 }
@@ -136,17 +137,17 @@ func (a *agent) put(key string, row any) error {
 func (a *agent) delete(key string) error { return a.store.Delete([]byte(key), a.ctx.WallTime()) }
 
 // each calls f, in key order, for every row under prefix. f must not modify the store.
-func (a *agent) each(prefix string, f func(key, name string, row *pendingRow)) (err error) {
+func (a *agent) each(prefix string, f func(key, name string, row *pendingRow)) error {
 	from, to := entityinfo.RowsUnder(prefix)
-	scanErr := a.store.Scan(from, to, false, func(rowKey, encoded []byte) bool {
+	return statekey.EachRow(a.store, from, to, func(rowKey, encoded []byte) error {
 		row := &pendingRow{}
-		if err = a.decodeRow(string(rowKey), encoded, row); err == nil {
+		err := a.decodeRow(string(rowKey), encoded, row)
+		if err == nil {
 			_, key, name := entityinfo.SplitPendingKey(rowKey)
 			f(key, name, row)
 		}
-		return err == nil
+		return err
 	})
-	return cmp.Or(scanErr, err)
 }
 
 // Approach fires one timeout that must precede a record. If there is none, it retries a parked message.
@@ -227,7 +228,7 @@ func (a *agent) send(entity, key string, m message) error {
 // message is too old to deduplicate.
 func (a *agent) sendAt(at time.Time, entity, key string, m message) error {
 	headers := []topology.Header{plan.InputTimeHeader(at.UnixMilli())}
-	return a.peer(entity).ForwardRecord(a.c, &topology.Record[string, message]{Key: key, Value: m, Time: a.c.WallTime(), Headers: headers})
+	return a.outputs[entity].ForwardRecord(a.c, &topology.Record[string, message]{Key: key, Value: m, Time: a.c.WallTime(), Headers: headers})
 }
 
 // Flush implements [plan.Agent].

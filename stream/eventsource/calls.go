@@ -138,16 +138,11 @@ func (d *definition) addCall(h *handler, c *callType, options []CallOption) {
 // Call requests a call to an external system. The value's type must be registered with [Entity.Call], and its JSON
 // encoding is limited to 256 KiB.
 func (d *Decision) Call(call any) {
-	h := d.def.handler(kindResult, reflect.TypeOf(call))
-	if h == nil {
-		d.add(effect{}, fmt.Errorf("%T is not a call of %s: add it with Call", call, d.def.name))
-		return
-	}
-	data, err := marshal(call)
+	name, data, err := d.def.encodeValue(kindResult, "Call", call)
 	if len(data) > maxCommandBytes {
-		err = fmt.Errorf("the call %s has %d bytes: use at most %d", h.name, len(data), maxCommandBytes)
+		err = fmt.Errorf("the call %s has %d bytes: use at most %d", name, len(data), maxCommandBytes)
 	}
-	d.add(effect{value: Called{call}, message: message{Kind: kindCall, ID: d.nextID(), Cause: d.CommandID, Type: h.name, Data: data}}, err)
+	d.add(effect{value: Called{call}, message: message{Kind: kindCall, ID: d.nextID(), Cause: d.CommandID, Type: name, Data: data}}, err)
 }
 
 // resultOf converts a result message to the [Result] that is passed to the user's handler. call is the decoded m.Data.

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/bridge"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/entity/follow"
 	"github.com/leatlog/leat/stream/internal/entity/replies"
 	"github.com/leatlog/leat/stream/internal/process/coalesce"
 	"github.com/leatlog/leat/stream/internal/query"
@@ -57,13 +58,6 @@ type connection struct {
 	}
 }
 
-func (d *definition) newKafkaClient(config stream.Config) (*client.Client, error) {
-	return client.New(client.Config{
-		Bootstrap: config.Bootstrap, Dialer: config.Dialer, TLS: config.TLS, SASL: config.SASL,
-		ClientID: cmp.Or(config.AppID, d.name), Logger: config.Logger, RetryTimeout: cmp.Or(config.StartTimeout, time.Minute),
-	})
-}
-
 func newConnection(d *definition, config stream.Config, app *stream.App) *connection {
 	c := &connection{def: d, app: app, log: config.Logger, seldom: config.Logger.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute})}
 	if mistakes := d.check(); len(mistakes) > 0 {
@@ -76,7 +70,7 @@ func newConnection(d *definition, config stream.Config, app *stream.App) *connec
 	if c.err != nil {
 		return c
 	}
-	c.kafka, c.err = d.newKafkaClient(config)
+	c.kafka, c.err = follow.Connect(config, cmp.Or(config.AppID, d.name))
 	if c.err != nil {
 		c.writer.Close()
 		return c

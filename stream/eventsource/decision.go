@@ -152,12 +152,8 @@ func (d *Decision) Cancel[T any]() {
 }
 
 func (d *Decision) timeout(value any) (message, error) {
-	h := d.def.handler(kindTimeout, reflect.TypeOf(value))
-	if h == nil {
-		return message{}, fmt.Errorf("%T is not a timeout of %s: add it with Timeout", value, d.def.name)
-	}
-	data, err := marshal(value)
-	return message{Kind: kindTimeout, ID: d.nextID(), Cause: d.CommandID, Type: h.name, Name: h.name, Data: data}, err
+	name, data, err := d.def.encodeValue(kindTimeout, "Timeout", value)
+	return message{Kind: kindTimeout, ID: d.nextID(), Cause: d.CommandID, Type: name, Name: name, Data: data}, err
 }
 
 // nextID derives the ID of the next effect. The hash includes the time, because a command ID can be reused once its

@@ -51,7 +51,7 @@ type definition struct {
 	upgradedFrom map[string][]string
 	// targets maps each command type that Decision.Send accepts to the receiving entity.
 	targets   map[reflect.Type]*definition
-	reactions []reaction
+	reactions []*handler // the handlers for other entities' events, in the order of their registration
 	history   *rawStore
 	mistakes  []string
 	// expected holds the expectations passed to Entity.Expect, keyed by stored type name.
@@ -86,14 +86,8 @@ type handler struct {
 	outcome func(Outcome[any]) any
 	// call is set only in handlers for call results. dataType then describes the call's request.
 	call *callType
-}
-
-// reaction subscribes a saga to one event type of the source entity. key chooses the saga key that receives each
-// event.
-type reaction struct {
-	source *definition
-	name   string
-	key    func(Event) string
+	// key is set only in handlers for the events of other. It chooses the saga key that receives each event.
+	key func(Event) string
 }
 
 // Option configures an entity. Pass options to [New].
@@ -142,9 +136,8 @@ func newDefinition(name string, stateType reflect.Type, options []Option) *defin
 		name: name, state: stateType, version: 1, remember: 24 * time.Hour, partitions: 8, maxParked: 100_000,
 		events: map[string]*eventType{}, handlers: map[route]*handler{}, targets: map[reflect.Type]*definition{},
 		upgradedFrom: map[string][]string{}, expected: map[string][]topology.Expectation{}, strictness: map[reflect.Type]*strictness{},
-		history: newRawStore(catalog.HistoryStore(name)),
+		history: newRawStore(catalog.HistoryStore(name), ownerOfEvent),
 	}
-	d.history.SetRouting(serde.String.Name(), ownerOfEvent)
 	d.stateShape = shapeOf(stateType)
 	for _, option := range options {
 		option(d)
@@ -235,8 +228,8 @@ func (e *Entity[S]) React[E any](source AnyEntity, keyOf func(key string, event 
 		return decide(as[S](state), d, argument(event.(Event)).(E))
 	}
 	h := e.def.handle(kindEvent, source.definition(), data, keyOf != nil && decide != nil, run)
-	key := func(event Event) string { return keyOf(event.Key, argument(event).(E)) }
-	e.def.reactions = append(e.def.reactions, reaction{h.other, h.name, key})
+	h.key = func(event Event) string { return keyOf(event.Key, argument(event).(E)) }
+	e.def.reactions = append(e.def.reactions, h)
 	return e
 }
 

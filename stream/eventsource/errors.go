@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/leatlog/leat/internal/reflection"
 	"github.com/leatlog/leat/internal/security/redact"
 )
 
@@ -75,9 +76,7 @@ func (r *Rejection) As(target any) bool {
 // errorName returns an error type's stored name. It returns "" for types that have no data to encode, such as the
 // errors created by errors.New.
 func errorName(t reflect.Type) string {
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
+	t = reflection.WithoutPointers(t)
 	if t.Kind() == reflect.Interface || t.PkgPath() == "errors" || t.PkgPath() == "fmt" {
 		return ""
 	}

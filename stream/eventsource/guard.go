@@ -139,10 +139,7 @@ func (c code) Normalize(event []byte) (n entityinfo.EncodedEvent, err error) {
 		return n, errors.New("it is only a part of a stored event: import the result of --export-events")
 	}
 	e.Time = e.Time.UTC()
-	e.Data = data
-	if len(data) == 0 {
-		e.Data = nil
-	}
+	e.Data = data // missing data is encoded as null
 	n = entityinfo.EncodedEvent{Key: e.Key, Version: e.Version, Time: e.Time}
 	if checkName("id", e.Command) == nil {
 		n.Command = e.Command

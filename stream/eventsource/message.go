@@ -3,7 +3,6 @@ package eventsource
 import (
 	"cmp"
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -162,25 +161,15 @@ func (m *message) route() route {
 	return r
 }
 
-func ownID(parts ...string) string { return entityinfo.OwnIDPrefix + digest(parts...) }
+func ownID(parts ...string) string { return entityinfo.OwnIDPrefix + entityinfo.Digest(parts...) }
 
-// fingerprint hashes the message's kind, type, expected version and raw data.
-func (m *message) fingerprint() string {
+// fingerprint hashes the message's kind, type and expected version, together with one spelling of its data.
+func (m *message) fingerprint(data []byte) string {
 	expect := "any"
 	if m.Expect != nil {
 		expect = fmt.Sprint(*m.Expect)
 	}
-	return digest(string(m.Kind), m.Type, expect, string(m.Data))
-}
-
-// digest returns a short, collision-resistant hash of parts.
-func digest(parts ...string) string {
-	all := make([]byte, 0, 256)
-	for _, part := range parts {
-		all = append(append(all, part...), 0)
-	}
-	sum := sha256.Sum256(all)
-	return base64.RawURLEncoding.EncodeToString(sum[:15])
+	return entityinfo.Digest(string(m.Kind), m.Type, expect, string(data))
 }
 
 // Command is a record value in the [Entity.Commands] topic.
@@ -236,12 +225,18 @@ func (d *definition) encodeCommand(key string, c Command) (message, error) {
 	return m, m.check(key)
 }
 
-func (d *definition) commandMessage(c Command) (m message, err error) {
-	h := d.handler(kindCommand, reflect.TypeOf(c.Data))
+func (d *definition) commandMessage(c Command) (message, error) {
+	name, data, err := d.encodeValue(kindCommand, "Command", c.Data)
+	return message{ID: c.ID, Cause: c.Cause, Expect: c.IfVersion, Metadata: c.Metadata, Type: name, Data: data}, err
+}
+
+// encodeValue returns the type name and the JSON of a command, a timeout or a call. method is the [Entity] method that
+// registers such types.
+func (d *definition) encodeValue(k kind, method string, value any) (name string, data []byte, err error) {
+	h := d.handler(k, reflect.TypeOf(value))
 	if h == nil {
-		return m, fmt.Errorf("%T is not a command of %s: add it with Command", c.Data, d.name)
+		return "", nil, fmt.Errorf("%T is not a %s of %s: add it with %s", value, strings.ToLower(method), d.name, method)
 	}
-	m = message{ID: c.ID, Cause: c.Cause, Expect: c.IfVersion, Metadata: c.Metadata, Type: h.name}
-	m.Data, err = marshal(c.Data)
-	return m, err
+	data, err = marshal(value)
+	return h.name, data, err
 }

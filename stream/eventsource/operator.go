@@ -157,7 +157,7 @@ func (h *handling) dismiss(code string, err error) error {
 		if len(h.message.Data) <= maxCommandBytes {
 			m.Data = h.message.Data
 		}
-		id := ownID(h.key, h.message.ID, h.message.fingerprint())
+		id := ownID(h.key, h.message.ID, h.message.fingerprint(h.message.Data))
 		if err := h.remember.add("", id, outcome{Fingerprint: id, Error: why, Refused: &refusedCommand{shorten(h.key), h.now, m}}); err != nil {
 			return err
 		}
@@ -291,7 +291,7 @@ func (h *handling) refuseReusedID() error {
 
 // attempt runs the message's handler and writes the effects. If failure is non-nil, the message has had no effect.
 func (h *handling) attempt() (failure, err error) {
-	if m := h.message; m.Kind == kindCommand && m.Entity != "" && h.peer(m.Entity) == nil {
+	if m := h.message; m.Kind == kindCommand && m.Entity != "" && h.outputs[m.Entity] == nil {
 		return unclear("it comes from %.100q, and this program cannot answer that entity: deploy one that has both", m.Entity), nil
 	}
 	arrived := h.message.Metadata
@@ -338,7 +338,7 @@ func (h *handling) conclude(r reply, effects []effect) error {
 			return err
 		}
 	}
-	if m.Kind != kindCommand || h.peer(m.Entity) == nil {
+	if m.Kind != kindCommand || h.outputs[m.Entity] == nil {
 		return h.answerCaller(r)
 	}
 	return h.sendAt(h.input, m.Entity, m.Key, message{
@@ -411,10 +411,10 @@ type delivery struct{}
 func (h *handling) addReactions(d *Decision) (err error) {
 	defer plan.Catch(&err)
 	for _, saga := range h.peers {
-		for _, reaction := range saga.def.reactions {
+		for _, reaction := range saga.reactions {
 			for _, recorded := range d.effects {
 				e, ok := recorded.value.(Event)
-				if !ok || reaction.source != h.def || reaction.name != e.Type {
+				if !ok || reaction.other != h.def || reaction.name != e.Type {
 					continue
 				}
 				copies, err := h.def.decodeEvent(recorded.encoded)
@@ -432,12 +432,12 @@ func (h *handling) addReactions(d *Decision) (err error) {
 				// Keys often come from user input, so an invalid key must not block a saga. Fail the command only if a client is
 				// waiting for the reply.
 				if invalid := m.check(key); err == nil && invalid != nil && !h.retriedByCaller() {
-					d.refused = errors.Join(d.refused, fmt.Errorf("%s does not get the event %s: %w", saga.def.name, e.Type, invalid))
+					d.refused = errors.Join(d.refused, fmt.Errorf("%s does not get the event %s: %w", saga.name, e.Type, invalid))
 					continue
 				} else if err = cmp.Or(err, invalid); err != nil {
-					return fmt.Errorf("the reaction of %s: %w", saga.def.name, err)
+					return fmt.Errorf("the reaction of %s: %w", saga.name, err)
 				}
-				d.effects = append(d.effects, effect{value: delivery{}, message: m, to: entityinfo.Step{Entity: saga.def.name, Key: key}})
+				d.effects = append(d.effects, effect{value: delivery{}, message: m, to: entityinfo.Step{Entity: saga.name, Key: key}})
 			}
 		}
 	}

@@ -67,7 +67,7 @@ func outcomesStore(entity string) *rawStore {
 	name := entityinfo.Outcomes.Of(entity)
 	return newRawStore(state.Spec{
 		Name: name, Topic: name, Kind: state.Window, WindowSize: time.Millisecond, Retention: time.Millisecond, KeyFormat: "string", ValueFormat: "json(outcome)",
-	})
+	}, ownerOfOutcome)
 }
 
 // decidedStore declares the store for outcomes that never expire. A stream resends all of its commands when its app
@@ -75,7 +75,7 @@ func outcomesStore(entity string) *rawStore {
 // import also adds the command ID of every imported event.
 func decidedStore(entity string) *rawStore {
 	name := entityinfo.Decided.Of(entity)
-	return newRawStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(outcome)"})
+	return newRawStore(state.Spec{Name: name, Topic: name, KeyFormat: "string", ValueFormat: "json(outcome)"}, ownerOfDecided)
 }
 
 // findOutcome returns the outcome stored for the message's ID, or nil.

@@ -162,12 +162,21 @@ func (a *agent) retryParked(now int64) (worked bool, err error) {
 	return true, h.resume(k, row)
 }
 
+// isSettled reports whether a parked message needs no decision anymore, because it is a cancelled timeout, or because
+// [handling.repeat] has answered it.
+func (h *handling) isSettled() (bool, error) {
+	if h.message.Kind == kindTimeout {
+		row, err := h.get(timeoutKey(h.key, h.message.Name))
+		if isCancelled := row == nil || row.Message.ID != h.message.ID; isCancelled || err != nil {
+			return isCancelled, err
+		}
+	}
+	return h.repeat()
+}
+
 // resume retries the key's oldest parked message.
 func (h *handling) resume(k *parkedKey, row *pendingRow) error {
-	done, err := h.isCancelled()
-	if err == nil && !done {
-		done, err = h.repeat()
-	}
+	done, err := h.isSettled()
 	var failure error
 	if err == nil && !done {
 		failure, err = h.attempt()
@@ -217,10 +226,7 @@ func (h *handling) discardParked(number int64, m *message) error {
 	if err = cmp.Or(err, h.unpark(h.key, number)); err != nil {
 		return err
 	}
-	if done, err := other.isCancelled(); done || err != nil {
-		return err
-	}
-	if done, err := other.repeat(); done || err != nil {
+	if done, err := other.isSettled(); done || err != nil {
 		return err
 	}
 	r := reply{Error: refuse(codeFailed, "an operator has discarded it")}

@@ -44,16 +44,16 @@ func (d *definition) reactionInvocations(key string, m *message) (invocations []
 	if err := m.checkEnvelope(); err != nil {
 		return nil, err
 	}
-	reactions := slices.DeleteFunc(slices.Clone(d.reactions), func(r reaction) bool { return r.source.name != m.Entity })
+	reactions := slices.DeleteFunc(slices.Clone(d.reactions), func(r *handler) bool { return r.other.name != m.Entity })
 	if len(reactions) == 0 {
 		return nil, d.noFunctionFor(m)
 	}
-	source := reactions[0].source
+	source := reactions[0].other
 	parts, err := source.decodeData(m.envelope(), m.Data)
 	if err != nil {
 		return nil, err
 	}
-	wantsType := func(r reaction) bool {
+	wantsType := func(r *handler) bool {
 		return r.name == m.Type || slices.Contains(source.predecessorsOf(r.name), m.Type)
 	}
 	if !slices.ContainsFunc(reactions, wantsType) {
@@ -61,7 +61,7 @@ func (d *definition) reactionInvocations(key string, m *message) (invocations []
 	}
 	isSplit := slices.Contains(source.splitTypes(), m.Type)
 	for _, e := range parts {
-		i := slices.IndexFunc(reactions, func(r reaction) bool { return r.name == e.Type })
+		i := slices.IndexFunc(reactions, func(r *handler) bool { return r.name == e.Type })
 		if i < 0 {
 			continue
 		}
@@ -70,7 +70,7 @@ func (d *definition) reactionInvocations(key string, m *message) (invocations []
 			target = reactions[i].key(e)
 		}
 		if target == key {
-			invocations = append(invocations, invocation{d.handlers[route{kindEvent, source.name, e.Type}].run, e})
+			invocations = append(invocations, invocation{reactions[i].run, e})
 		} else if target != "" {
 			invocations = append(invocations, forwardPart(source, target, e))
 		}

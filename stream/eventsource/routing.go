@@ -5,17 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/statekey"
-	"github.com/leatlog/leat/topology/serde"
 )
-
-// routeRows declares how to find each store row's entity key, so that a rescale can move the row to the right
-// partition.
-func (op *operator) routeRows() {
-	keyFormat := serde.String.Name()
-	op.outcomes.SetRouting(keyFormat, ownerOfOutcome)
-	op.decided.SetRouting(keyFormat, func(row []byte) []byte { return rowKeyPart(row, 0) })
-	op.pending.SetRouting(keyFormat, ownerOfPending)
-}
 
 // rowKeyPart returns one of the parts that [entityinfo.RowKey] has joined, or nil if that part is empty or missing.
 func rowKeyPart(row []byte, index int) []byte {
@@ -30,6 +20,8 @@ func ownerOfEvent(row []byte) []byte {
 	key, _, _ := statekey.SplitVersionKey(nil, row)
 	return key
 }
+
+func ownerOfDecided(row []byte) []byte { return rowKeyPart(row, 0) }
 
 // ownerOfOutcome extracts the entity key from an outcome's row key. It returns nil for the metadata row and for
 // messages without a valid key. A rescale copies those rows to every new task.

@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"strings"
+
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 )
 
 // A reply finds its caller by the call ID, which everyone who reads the commands topic can see. Suppose that someone copies
@@ -17,7 +19,7 @@ import (
 const sealPrefix = "leat:"
 
 func sealOf(key string, value [sha256.Size]byte) string {
-	return sealPrefix + digest(string(value[:]), key)
+	return sealPrefix + entityinfo.Digest(string(value[:]), key)
 }
 
 func isSealed(call []byte) bool { return bytes.HasPrefix(call, []byte(sealPrefix)) }

@@ -69,7 +69,7 @@ func newSnapshotSerde(d *definition) snapshotSerde {
 		}
 	}
 	if len(conversions) > 0 {
-		model += "/" + digest(slices.Sorted(slices.Values(conversions))...)[:8]
+		model += "/" + entityinfo.Digest(slices.Sorted(slices.Values(conversions))...)[:8]
 	}
 	return snapshotSerde{d, model}
 }
@@ -214,17 +214,15 @@ func (d *definition) missing(key string, version int64) error {
 }
 
 // catchUp applies the events that the snapshot lacks. After an error, the snapshot must not be used.
-func (s *snapshot) catchUp(d *definition, history state.Reader, key string) (err error) {
+func (s *snapshot) catchUp(d *definition, history state.Reader, key string) error {
 	if s.Version > 0 { // most snapshots are up to date, which a lookup can confirm without a scan
 		if _, hasNext, err := history.Get(nil, eventKey(key, s.Version+1)); err != nil || !hasNext {
 			return err
 		}
 	}
-	scanErr := history.Scan(eventKey(key, s.Version+1), eventKey(key, math.MaxInt64), false, func(_, encoded []byte) bool {
-		err = s.applyStored(d, encoded)
-		return err == nil
+	return statekey.EachRow(history, eventKey(key, s.Version+1), eventKey(key, math.MaxInt64), func(_, encoded []byte) error {
+		return s.applyStored(d, encoded)
 	})
-	return cmp.Or(scanErr, err)
 }
 
 // eventKey returns the key of an event in the history.

@@ -63,7 +63,7 @@ func (d *definition) states(name string, events *topology.Stream[string, Event])
 // offsets are rewound.
 func (d *definition) advance(row stateRow, r *topology.Record[string, Event]) (stateRow, error) {
 	e := r.Value
-	last := digest(e.Command, strconv.FormatInt(e.Time.UnixMilli(), 10))[:8]
+	last := entityinfo.Digest(e.Command, strconv.FormatInt(e.Time.UnixMilli(), 10))[:8]
 	reached := place{complete: row.Version, parts: row.Parts}
 	after := placeAfter(e)
 	switch {

@@ -29,7 +29,7 @@ import (
 //   - For a call, the saga sends itself the tick when the first attempt ends. A hanging call must not disable the
 //     timeout, so the tick is sent anyway once the attempt has run for wait/4.
 
-func stepID(s entityinfo.Step) string { return digest(s.Entity, s.Key, s.Call) }
+func stepID(s entityinfo.Step) string { return entityinfo.Digest(s.Entity, s.Key, s.Call) }
 
 // maxSteps limits the steps that a timeout waits for, because each one costs two ticks per timeout.
 const maxSteps = 8
@@ -58,7 +58,7 @@ func (h *handling) asStep(e effect) (entityinfo.Step, bool) {
 
 // exchangesWith reports whether this entity and another one can send messages to each other.
 func (op *operator) exchangesWith(entity string) bool {
-	return slices.ContainsFunc(op.peers, func(p peer) bool { return p.def.name == entity && p.def.sendsTo(op.def) })
+	return slices.ContainsFunc(op.peers, func(p *definition) bool { return p.name == entity && p.sendsTo(op.def) })
 }
 
 // awaitSteps makes a decision's timeouts wait for its steps. The effects must already be written, so that the ticks follow
@@ -191,7 +191,7 @@ func (a *agent) takeTick(key string, tick *message, appended time.Time) error {
 	}
 	// A saga sent this tick to learn when its preceding message was processed, so echo it back.
 	invalid := cmp.Or(checkName("key", tick.Key), checkName("id", tick.ID), checkName("name", tick.Name), checkName("cause", tick.Cause))
-	if invalid != nil || a.peer(tick.Entity) == nil { // the peer may be unknown mid-deploy; drop the tick, and the sender will retry
+	if invalid != nil || a.outputs[tick.Entity] == nil { // the peer may be unknown mid-deploy; drop the tick, and the sender will retry
 		return nil
 	}
 	return a.send(tick.Entity, tick.Key, message{Kind: kindTick, ID: tick.ID, Name: tick.Name, Cause: tick.Cause})

@@ -124,12 +124,3 @@ func (a *agent) fire(e entry) error {
 	}
 	return h.take()
 }
-
-// isCancelled reports whether the message is a timeout that has been cancelled or replaced.
-func (h *handling) isCancelled() (bool, error) {
-	if h.message.Kind != kindTimeout {
-		return false, nil
-	}
-	row, err := h.get(timeoutKey(h.key, h.message.Name))
-	return row == nil || row.Message.ID != h.message.ID, err
-}

@@ -1,6 +1,7 @@
 package eventsource
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/bridge"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/entity/eventlog"
+	"github.com/leatlog/leat/stream/internal/entity/follow"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
 	"github.com/leatlog/leat/stream/internal/query"
 )
@@ -61,7 +63,7 @@ func (d *definition) withLog(config stream.Config, f func(*eventlog.Log) (int64,
 	if mistakes := d.check(); len(mistakes) > 0 {
 		return 0, &bridge.BuildError{Mistakes: mistakes}
 	}
-	c, err := d.newKafkaClient(config)
+	c, err := follow.Connect(config, cmp.Or(config.AppID, d.name))
 	if err != nil {
 		return 0, err
 	}

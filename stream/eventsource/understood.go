@@ -171,29 +171,24 @@ var withoutZeros = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.OmitZeroSt
 // returns a hash of the raw message along with the error.
 func (d *definition) fingerprint(m *message) (string, error) {
 	if m.Kind != kindCommand {
-		return m.fingerprint(), nil
+		return m.fingerprint(m.Data), nil
 	}
 	_, command, err := d.input(m)
 	if errors.Is(err, ErrNotUnderstood) {
-		return m.fingerprint(), err
+		return m.fingerprint(m.Data), err
 	}
-	same := *m
 	if data, failure := canonical(command); err == nil && failure == nil {
-		same.Data = data
+		return m.fingerprint(data), nil
 	}
-	return same.fingerprint(), nil
+	return m.fingerprint(m.Data), nil
 }
 
 // spellsOut reports whether the message's raw JSON, with its fields sorted, hashes to fingerprint. This recognizes a
 // retry even if the program can't decode the command.
 func (m *message) spellsOut(fingerprint string) bool {
 	data := jsontext.Value(m.Data).Clone()
-	if err := data.Format(jsontext.ReorderRawObjects(true)); err != nil {
-		return false
-	}
-	same := *m
-	same.Data = data
-	return same.fingerprint() == fingerprint
+	err := data.Format(jsontext.ReorderRawObjects(true))
+	return err == nil && m.fingerprint(data) == fingerprint
 }
 
 func canonical(value any) (data jsontext.Value, err error) {

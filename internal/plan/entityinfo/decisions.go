@@ -61,7 +61,14 @@ type DecisionCount struct {
 
 // DefaultCorrelation returns the correlation ID for a command that was sent without one. This ID isn't stored in the
 // command's record, so the console has to compute it too.
-func DefaultCorrelation(entity, key, id string) string {
-	sum := sha256.Sum256([]byte(entity + "\x00" + key + "\x00" + id + "\x00"))
+func DefaultCorrelation(entity, key, id string) string { return Digest(entity, key, id) }
+
+// Digest returns a short, collision-resistant hash of parts. Digests are stored, so the function must not change.
+func Digest(parts ...string) string {
+	all := make([]byte, 0, 256)
+	for _, part := range parts {
+		all = append(append(all, part...), 0)
+	}
+	sum := sha256.Sum256(all)
 	return base64.RawURLEncoding.EncodeToString(sum[:15])
 }
