@@ -54,7 +54,6 @@ func (d *directory) take() (_ *badger.Backend, err error) {
 	if d.backend == nil {
 		d.backend, err = badger.New(d.config)
 		if err != nil {
-			d.backend = nil
 			return nil, err
 		}
 	}

@@ -1,7 +1,9 @@
 package gokastream
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash"
@@ -24,26 +26,15 @@ import (
 // or not at all, because joining topics that were written with different hashers misses most matches.
 func Hasher() func() hash.Hash32 { return func() hash.Hash32 { return new(keyHash) } }
 
-type keyHash struct{ key []byte }
-
-// Write implements io.Writer.
-func (h *keyHash) Write(p []byte) (int, error) {
-	h.key = append(h.key, p...)
-	return len(p), nil
-}
+// keyHash collects the key in a buffer, which provides Write and Reset.
+type keyHash struct{ bytes.Buffer }
 
 // Sum32 implements hash.Hash32. It clears the sign bit, as Kafka does: goka and sarama would take the absolute
 // value of the remainder instead.
-func (h *keyHash) Sum32() uint32 { return client.KeyHash(h.key) & 0x7fffffff }
+func (h *keyHash) Sum32() uint32 { return client.KeyHash(h.Bytes()) & 0x7fffffff }
 
 // Sum implements hash.Hash.
-func (h *keyHash) Sum(b []byte) []byte {
-	n := h.Sum32()
-	return append(b, byte(n>>24), byte(n>>16), byte(n>>8), byte(n))
-}
-
-// Reset implements hash.Hash.
-func (h *keyHash) Reset() { h.key = h.key[:0] }
+func (h *keyHash) Sum(b []byte) []byte { return binary.BigEndian.AppendUint32(b, h.Sum32()) }
 
 // Size implements hash.Hash.
 func (h *keyHash) Size() int { return 4 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"math"
 	"strconv"
 	"strings"
 	"sync"
@@ -48,17 +47,16 @@ type store struct {
 	topic     string
 	partition int32
 
-	mu          sync.RWMutex
-	engine      state.Engine // nil while it is not open
-	log         state.LogID  // id of the topic
-	pending     map[string][]byte
-	size        int
-	batch       state.Batch
-	offset      int64
-	known       bool // whether offset is valid
-	checkpoint  time.Time
-	checkpoints int64 // offset of the last checkpoint
-	iterators   map[*iterator]struct{}
+	mu         sync.RWMutex
+	engine     state.Engine // nil while it is not open
+	log        state.LogID  // id of the topic
+	pending    map[string][]byte
+	size       int
+	batch      state.Batch
+	offset     int64
+	known      bool // whether offset is valid
+	checkpoint time.Time
+	iterators  map[*iterator]struct{}
 }
 
 var _ storage.Storage = (*store)(nil)
@@ -91,14 +89,12 @@ func (s *store) Open() error {
 	if err != nil {
 		return s.wrap("open", err)
 	}
-	position, found := engine.Position()
-	if found && !position.Log.Matches(log) {
+	if position, found := engine.Position(); found && !position.Log.Matches(log) {
 		if err := engine.Clear(); err != nil {
 			return s.wrap("open", errors.Join(err, engine.Close()))
 		}
-		position = state.Position{}
-		found = false
 	}
+	position, found := engine.Position()
 	s.engine = engine
 	s.log = log
 	s.pending = map[string][]byte{}
@@ -107,10 +103,6 @@ func (s *store) Open() error {
 	s.checkpoint = time.Now()
 	s.offset = position.Offset
 	s.known = found
-	s.checkpoints = position.Offset
-	if !found {
-		s.checkpoints = math.MinInt64
-	}
 	return nil
 }
 
@@ -204,14 +196,10 @@ func (s *store) durable() error {
 		return err
 	}
 	s.checkpoint = time.Now()
-	if !s.known || s.offset == s.checkpoints {
+	if last, found := s.engine.Position(); !s.known || (found && last.Offset == s.offset) {
 		return nil
 	}
-	if err := s.engine.Checkpoint(state.Position{Log: s.log, Offset: s.offset, LeaderEpoch: -1}); err != nil {
-		return err
-	}
-	s.checkpoints = s.offset
-	return nil
+	return s.engine.Checkpoint(state.Position{Log: s.log, Offset: s.offset, LeaderEpoch: -1})
 }
 
 // GetOffset implements storage.Storage.
@@ -279,27 +267,22 @@ type iterator struct {
 
 	mu         sync.Mutex // guards against store.Close
 	ended      bool
-	next       func() ([2][]byte, bool)
+	next       func() (key, value []byte, ok bool)
 	stop       func()
-	head       [2][]byte // first pair of the scan
-	some       bool      // whether the scan found a first pair
-	ahead      bool      // whether Next has yet to return head
 	key, value []byte
 	err        error
 }
 
-// begin starts a scan at from. It fetches the first row right away, so that the scan takes its snapshot now.
+// begin starts a scan at from, and pauses it just before the first row, so that the scan takes its snapshot now.
 func (i *iterator) begin(from []byte) {
 	engine := i.store.engine
-	i.next, i.stop = iter.Pull(func(yield func([2][]byte) bool) {
-		if err := engine.Scan(from, i.to, false, func(key, value []byte) bool { return yield([2][]byte{key, value}) }); err != nil {
+	i.next, i.stop = iter.Pull2(func(yield func(key, value []byte) bool) {
+		pauseOnce := sync.OnceValue(func() bool { return yield(nil, nil) })
+		if err := engine.Scan(from, i.to, false, func(key, value []byte) bool { return pauseOnce() && yield(key, value) }); err != nil {
 			i.err = i.store.wrap("iterate", err)
 		}
 	})
-	i.head, i.some = i.next()
-	i.ahead = true
-	i.key = nil
-	i.value = nil
+	i.step()
 }
 
 // Next implements storage.Iterator.
@@ -309,18 +292,9 @@ func (i *iterator) Next() bool {
 	return i.step()
 }
 
-func (i *iterator) step() bool {
-	if i.ended {
-		return false
-	}
-	pair := i.head
-	ok := i.some
-	if !i.ahead {
-		pair, ok = i.next()
-	}
-	i.ahead = false
-	i.key = pair[0]
-	i.value = pair[1]
+// step moves to the next row. It returns false after the last row, and once the scan has been stopped.
+func (i *iterator) step() (ok bool) {
+	i.key, i.value, ok = i.next()
 	return ok
 }
 
@@ -359,10 +333,8 @@ func (i *iterator) Release() {
 func (i *iterator) end() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if !i.ended {
-		i.stop()
-		i.ended = true
-		i.key = nil
-		i.value = nil
-	}
+	i.stop()
+	i.ended = true
+	i.key = nil
+	i.value = nil
 }
