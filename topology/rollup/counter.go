@@ -161,10 +161,8 @@ func (s *series) grow(r *metric.Reading, p *eventTime) verdict {
 	case r.Start > s.valueTime && r.Start < r.Time, s.hasOtherStart(r) && amountOf(r) < s.value:
 		v.reset = true // a new start time means a reset, even if the value hasn't fallen
 		s.endDoubt()
-	case r.Time-s.valueTime >= lookback && !s.isColliding(): // after a long pause, a fall or jump isn't suspicious
-		v.growth, v.reset = since(s.last(), r)
-		s.endDoubt()
-	case amountOf(r) < 0 || s.value < 0: // a sum of negative observations falls and rises without a second sender
+	case r.Time-s.valueTime >= lookback && !s.isColliding(), // after a long pause, a fall or jump isn't suspicious
+		amountOf(r) < 0 || s.value < 0: // a sum of negative observations falls and rises without a second sender
 		v.growth, v.reset = since(s.last(), r)
 		s.endDoubt()
 	default:

@@ -62,11 +62,7 @@ func (in inbox) take(limit int64) (taken []message) {
 
 func (in inbox) append(dst []byte, drain drain) []byte {
 	all := slices.Concat(slices.Collect(maps.Values(in))...)
-	dst = metric.AppendInts(dst, int64(len(all)))
-	for i := range all {
-		dst = drain(all[i].append(dst))
-	}
-	return dst
+	return appendList(dst, all, func(m *message, dst []byte) []byte { return drain(m.append(dst)) })
 }
 
 func (in inbox) read(d *metric.Decoder) {

@@ -79,21 +79,24 @@ type disk struct {
 	file   atomic.Pointer[File]
 	client *client.Client
 	log    zerolog.Logger
+	// failures and evictions each log at most one message every ten minutes.
+	failures, evictions zerolog.Logger
 	// full holds the error to return to senders while the queues are full, and is nil otherwise.
 	full        atomic.Pointer[error]
 	used, limit prometheus.Gauge
 	// nearlyFull is set while the queues exceed 90% of their size limit.
 	nearlyFull atomic.Bool
 
-	// settings holds the configuration last applied to each topic. expired is when old records were last deleted. logged
-	// records when each rate-limited message was last logged.
+	// settings holds the configuration last applied to each topic. expired is when old records were last deleted.
 	settings map[string]map[string]string
 	expired  time.Time
-	logged   map[string]time.Time
 }
 
 func newDisk(config stream.Config, f *File) (d *disk, err error) {
-	d = &disk{log: config.Logger, settings: map[string]map[string]string{}, logged: map[string]time.Time{},
+	seldom := func() zerolog.Logger {
+		return config.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: 10 * time.Minute})
+	}
+	d = &disk{log: config.Logger, failures: seldom(), evictions: seldom(), settings: map[string]map[string]string{},
 		used: prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_bytes", Help: "Size of the topics that buffer " +
 			"samples and results, counting one replica per partition."}),
 		limit: prometheus.NewGauge(prometheus.GaugeOpts{Name: "leat_rollup_disk_limit_bytes", Help: "Size limit for the topics " +
@@ -112,17 +115,9 @@ func (d *disk) run(ctx context.Context) {
 	for range pause.Every(ctx, measureInterval) {
 		limited, cancel := context.WithTimeout(ctx, time.Minute)
 		if err := d.tidy(limited, d.file.Load()); err != nil && ctx.Err() == nil {
-			d.seldom(d.log.Warn().Err(err), "could not delete old samples, so the topics may grow beyond samples.max_bytes")
+			d.failures.Warn().Err(err).Msg("could not delete old samples, so the topics may grow beyond samples.max_bytes")
 		}
 		cancel()
-	}
-}
-
-// seldom logs a message at most every ten minutes.
-func (d *disk) seldom(e *zerolog.Event, message string) {
-	if time.Since(d.logged[message]) >= 10*time.Minute {
-		d.logged[message] = time.Now()
-		e.Msg(message)
 	}
 }
 
@@ -262,20 +257,16 @@ func (d *disk) makeRoom(ctx context.Context, limit int64, queues map[string]queu
 		}
 		failed = d.client.DeleteRecords(ctx, before)
 		if len(before) > 0 {
-			d.seldom(d.log.Info(), "the topics are near samples.max_bytes, so processed samples are deleted before their retention ends")
+			d.evictions.Info().Msg("the topics are near samples.max_bytes, so processed samples are deleted before their retention ends")
 		}
 	}
 }
 
 // sizes returns the size in bytes of each partition's largest replica, and the total.
 func (d *disk) sizes(ctx context.Context, partitions []client.Partition) (sizes map[client.Partition]int64, sum int64) {
-	sizes = map[client.Partition]int64{}
-	for _, dir := range inspect.LogDirs(ctx, d.client, partitions) {
-		for _, replica := range dir.Topics.Sorted() {
-			p := client.Partition{Topic: replica.Topic, Partition: replica.Partition}
-			sum += max(0, replica.Size-sizes[p])
-			sizes[p] = max(sizes[p], replica.Size)
-		}
+	sizes = inspect.PartitionSizes(inspect.LogDirs(ctx, d.client, partitions))
+	for _, size := range sizes {
+		sum += size
 	}
 	return sizes, sum
 }

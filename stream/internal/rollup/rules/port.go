@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"sync"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -80,11 +79,9 @@ func (p *port) serve(ctx context.Context, r *program.Running, current *setup) er
 		return err
 	}
 	ctx, stop := context.WithCancel(ctx)
-	var watching sync.WaitGroup
-	defer watching.Wait()
 	defer stop()
 	p.disk.Store(disk)
-	watching.Go(func() { disk.run(ctx) })
+	defer background.Go(ctx, disk.run)()
 	p.samples = limited{writer, disk}
 	p.passing = limited{passing, disk}
 	// Use a separate receiver just to serve the connections. If the first real receiver served them, its series would
