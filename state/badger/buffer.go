@@ -3,7 +3,6 @@ package badger
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/state/rowtable"
@@ -191,11 +190,8 @@ func (e *engine) saveBuffer() (savedBuffer, error) {
 		return e.saved, err
 	}
 	saved, err := e.saved.extend(e.dir, e.buffer)
-	if err != nil && isResourceError(err) {
-		return saved, fmt.Errorf("badger: %w: save the write buffer: %w", state.ErrNoSpace, err)
-	}
 	if err != nil {
-		return saved, e.fail("save the write buffer", err)
+		return saved, e.failUnlessFull("save the write buffer", markNoSpace(err))
 	}
 	return saved, nil
 }

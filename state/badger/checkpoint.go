@@ -39,18 +39,6 @@ type fileSum struct {
 	crc  uint32
 }
 
-// compare returns a descriptive error if got's size or checksum differs from want's.
-func (want fileSum) compare(got fileSum) error {
-	switch {
-	case got.size != want.size:
-		return fmt.Errorf("%s has %d bytes, at the checkpoint it had %d", want.name, got.size, want.size)
-	case got.crc != want.crc:
-		return fmt.Errorf("%s: the checksum of its first %d bytes is %08x, at the checkpoint it was %08x",
-			want.name, want.size, got.crc, want.crc)
-	}
-	return nil
-}
-
 // checkpointMagic's last byte is the format version. A store with a different version is restored from its changelog.
 const checkpointMagic = "LEATCKP\x06"
 

@@ -48,17 +48,17 @@ type engine struct {
 	buffer *rowtable.Table
 
 	mu       sync.Mutex // guards the fields below
-	idle     *sync.Cond // signals that a snapshot was released
 	snapshot *snapshot  // nil during Clear and once closed; changing it also requires e.writing
-	readers  int        // number of snapshots in use, including old ones
 	full     error      // set if the store was suspended because of a full disk
+
+	// readers counts the snapshots in use, including old ones. It grows only under mu, and while there is a snapshot.
+	readers sync.WaitGroup
 }
 
 var _ state.Engine = (*engine)(nil)
 
 // openVerified opens the store. If the files are damaged, it opens an empty one, or salvages an event store.
 func (e *engine) openVerified(ctx context.Context) error {
-	e.idle = sync.NewCond(&e.mu)
 	e.resetBuffer()
 	reason := e.openChecked(ctx)
 	if reason == nil {
@@ -335,15 +335,12 @@ func (e *engine) Position() (state.Position, bool) {
 
 // Size implements state.Engine. It adds up the buffer and the files of the runs.
 func (e *engine) Size() int64 {
-	e.view.RLock()
-	buffered := e.buffer.Bytes()
-	e.view.RUnlock()
 	s, err := e.acquire()
 	if err != nil {
 		return 0
 	}
 	defer e.releaseSnapshot(s)
-	size := int64(buffered)
+	size := e.buffered.Load()
 	for _, r := range s.runs {
 		size += r.size()
 	}

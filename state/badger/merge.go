@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/state"
 )
 
@@ -118,15 +119,11 @@ func (e *engine) runMerge(ctx context.Context, inputs []run, source runSource) (
 // pollMerge installs the result of a completed merge, without blocking. If the merge ran out of disk space, pollMerge
 // logs a warning. Any other error fails the next write.
 func (e *engine) pollMerge() {
-	if e.merge == nil {
+	if e.merge == nil || !wake.IsClosed(e.merge.done) {
 		return
 	}
-	select {
-	case <-e.merge.done:
-		if err := e.finishMerge(); errors.Is(err, state.ErrNoSpace) {
-			e.log.Warn().Err(err).Msg("cannot merge the files of a store, so it needs more space and its reads get slower")
-		}
-	default:
+	if err := e.finishMerge(); errors.Is(err, state.ErrNoSpace) {
+		e.log.Warn().Err(err).Msg("cannot merge the files of a store, so it needs more space and its reads get slower")
 	}
 }
 

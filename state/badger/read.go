@@ -3,6 +3,7 @@ package badger
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/state/rowtable"
 	"github.com/leatlog/leat/state"
@@ -12,41 +13,34 @@ import (
 type snapshot struct {
 	runs []run // the oldest first; the list never changes
 	// holders counts the readers, plus one for the engine if this is the latest snapshot. The runs are released when the
-	// count drops to zero. Guarded by engine.mu.
-	holders int
+	// count drops to zero. It grows only under engine.mu, while the engine holds the snapshot.
+	holders atomic.Int32
 }
 
 // publish makes new readers see these runs.
-func (e *engine) publish(runs []run) { e.replaceSnapshot(&snapshot{runs: retain(runs), holders: 1}) }
+func (e *engine) publish(runs []run) {
+	s := &snapshot{runs: retain(runs)}
+	s.holders.Store(1)
+	e.replaceSnapshot(s)
+}
 
 func (e *engine) replaceSnapshot(next *snapshot) {
 	e.mu.Lock()
 	old := e.snapshot
 	e.snapshot = next
 	e.mu.Unlock()
-	e.drop(old)
+	old.drop()
 }
 
 // publishNone makes new reads fail, and waits for current readers.
 func (e *engine) publishNone() {
 	e.replaceSnapshot(nil)
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for e.readers > 0 {
-		e.idle.Wait()
-	}
+	e.readers.Wait()
 }
 
-// drop releases a snapshot.
-func (e *engine) drop(s *snapshot) {
-	if s == nil {
-		return
-	}
-	e.mu.Lock()
-	s.holders--
-	last := s.holders == 0
-	e.mu.Unlock()
-	if last {
+// drop gives up one hold on a snapshot, which may be nil.
+func (s *snapshot) drop() {
+	if s != nil && s.holders.Add(-1) == 0 {
 		release(s.runs)
 	}
 }
@@ -64,19 +58,14 @@ func (e *engine) acquire() (*snapshot, error) {
 	if e.snapshot == nil {
 		return nil, state.ErrRestoring
 	}
-	e.readers++
-	e.snapshot.holders++
+	e.readers.Add(1)
+	e.snapshot.holders.Add(1)
 	return e.snapshot, nil
 }
 
 func (e *engine) releaseSnapshot(s *snapshot) {
-	e.drop(s)
-	e.mu.Lock()
-	e.readers--
-	if e.readers == 0 {
-		e.idle.Broadcast()
-	}
-	e.mu.Unlock()
+	s.drop()
+	e.readers.Done()
 }
 
 // Get implements state.Reader.

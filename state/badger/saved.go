@@ -129,13 +129,10 @@ func (s savedBuffer) load(dir string, buffer *rowtable.Table) error {
 		for n := firstSegment(f); len(content) > 0; n++ {
 			var segment []byte
 			segment, content, err = cutSegment(content)
+			if _, next := buffer.Segments(); err == nil && n == next { // otherwise the segment is obsolete, or an earlier one is missing
+				err = buffer.Restore(segment)
+			}
 			if err != nil {
-				return fmt.Errorf("%s: segment %d: %w", f.name, n, err)
-			}
-			if _, next := buffer.Segments(); n != next {
-				continue // the segment is obsolete, or an earlier segment is missing
-			}
-			if err := buffer.Restore(segment); err != nil {
 				return fmt.Errorf("%s: segment %d: %w", f.name, n, err)
 			}
 		}
@@ -170,8 +167,13 @@ func readVerified(dir string, want fileSum) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	content = content[:min(int64(len(content)), want.size)]
-	return content, want.compare(fileSum{size: int64(len(content)), crc: crc32.Checksum(content, castagnoli)})
+	if int64(len(content)) < want.size {
+		return nil, fmt.Errorf("%s has %d bytes, at the checkpoint it had %d", want.name, len(content), want.size)
+	}
+	if got := crc32.Checksum(content[:want.size], castagnoli); got != want.crc {
+		return nil, fmt.Errorf("%s: the checksum of its first %d bytes is %08x, at the checkpoint it was %08x", want.name, want.size, got, want.crc)
+	}
+	return content[:want.size], nil
 }
 
 // removeOthers deletes the buffer files in dir that s doesn't list. The previous checkpoint may need those files, so

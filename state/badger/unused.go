@@ -1,6 +1,7 @@
 package badger
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -55,10 +56,7 @@ func (b *Backend) RemoveUnused(period time.Duration, isNeeded func(task, store s
 func (b *Backend) moveIfUnused(id string, period time.Duration, to string) (isMoved bool, _ error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	closedAt, wasOpen := b.closedAt[id]
-	if !wasOpen {
-		closedAt = b.createdAt
-	}
+	closedAt := cmp.Or(b.closedAt[id], b.createdAt)
 	if _, isOpen := b.open[id]; isOpen || time.Since(closedAt) < period {
 		return false, nil
 	}
