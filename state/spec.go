@@ -3,6 +3,7 @@ package state
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -28,20 +29,13 @@ const (
 
 // String returns the name of the kind.
 func (k Kind) String() string {
-	switch k {
-	case KeyValue:
-		return "key-value"
-	case Window:
-		return "window"
-	case Session:
-		return "session"
-	case Versioned:
-		return "versioned"
-	case Events:
-		return "events"
+	if int(k) < len(kindNames) {
+		return kindNames[k]
 	}
 	return fmt.Sprintf("Kind(%d)", uint8(k))
 }
+
+var kindNames = [...]string{KeyValue: "key-value", Window: "window", Session: "session", Versioned: "versioned", Events: "events"}
 
 // Expires reports whether stores of this kind remove old keys. Such keys begin with a time.
 func (k Kind) Expires() bool { return k == Window || k == Session }
@@ -92,11 +86,8 @@ func (s Spec) Validate() error {
 	case len(s.Name) > MaxNameLength:
 		complain("the name has %d bytes: shorten it to %d", len(s.Name), MaxNameLength)
 	}
-	for i := range len(s.Name) {
-		if !nameByte(s.Name[i]) {
-			complain("byte %d of the name is %q: use letters, digits, '.', '_' and '-', as in topic names", i, s.Name[i])
-			break
-		}
+	if rest := strings.TrimLeft(s.Name, nameBytes); rest != "" {
+		complain("byte %d of the name is %q: use letters, digits, '.', '_' and '-', as in topic names", len(s.Name)-len(rest), rest[0])
 	}
 	if s.Topic != "" && s.NoChangelog {
 		complain("it has both a Topic for its changelog and NoChangelog: remove one of them")
@@ -134,8 +125,4 @@ func (s Spec) Validate() error {
 	return errors.Join(problems...)
 }
 
-func nameByte(b byte) bool {
-	letter := (b >= 'a' && b <= 'z') || (b >= 'A' && b <= 'Z')
-	digit := b >= '0' && b <= '9'
-	return letter || digit || b == '.' || b == '_' || b == '-'
-}
+const nameBytes = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"

@@ -20,13 +20,12 @@ import (
 
 // Backend opens stores in memory. Safe for concurrent use. Create it with [New].
 type Backend struct {
-	mu   sync.Mutex
-	open map[string]bool
+	open sync.Map // has a key for each open store
 }
 
 var _ state.Backend = (*Backend)(nil)
 
-func New() *Backend { return &Backend{open: map[string]bool{}} }
+func New() *Backend { return &Backend{} }
 
 // Open returns an empty engine. It fails with state.ErrOpen if the store of this task is open, and
 // with state.ErrSpec if spec is invalid.
@@ -38,17 +37,10 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 		return nil, err
 	}
 	id := task + "/" + spec.Name
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.open[id] {
+	if _, isOpen := b.open.LoadOrStore(id, nil); isOpen {
 		return nil, fmt.Errorf("memory: open store %q of task %q: %w: close it first", spec.Name, task, state.ErrOpen)
 	}
-	b.open[id] = true
-	e := &engine{release: func() {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		delete(b.open, id)
-	}}
+	e := &engine{release: func() { b.open.Delete(id) }}
 	e.tree.Store(newTree())
 	return e, nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/internal/testenv/storetest"
+	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/state"
 )
 
@@ -24,27 +25,32 @@ func Run(t *testing.T, open func(t *testing.T) state.Backend) {
 		name string
 		run  func(t *testing.T, b state.Backend)
 	}{
-		{"opens empty", opensEmpty},
-		{"gets what was put", getsWhatWasPut},
-		{"applies a batch in order", appliesInOrder},
-		{"scans ranges both ways", scansRanges},
-		{"scan stops", scanStops},
-		{"deletes before", deletesBefore},
+		{"opens empty", withStore(isEmpty)},
+		{"gets what was put", withStore(getsWhatWasPut)},
+		{"applies a batch in order", withStore(appliesInOrder)},
+		{"scans ranges both ways", withStore(scansRanges)},
+		{"scan stops", withStore(scanStops)},
+		{"deletes before", withStore(deletesBefore)},
 		{"keeps sessions by their ends", keepsSessions},
 		{"finds versions as of a time", keepsVersions},
-		{"takes odd keys and values", oddKeys},
-		{"loads", loads},
-		{"loads over contents", loadsOverContents},
-		{"keeps its position", keepsPosition},
+		{"takes odd keys and values", withStore(oddKeys)},
+		{"loads", withStore(loads)},
+		{"loads over contents", withStore(loadsOverContents)},
+		{"keeps its position", withStore(keepsPosition)},
 		{"clears", clears},
 		{"refuses use after close", closed},
 		{"opens a store once", opensOnce},
 		{"refuses a bad spec", badSpec},
 		{"keeps tasks and stores apart", keepsApart},
-		{"serves readers while it writes", concurrentReaders},
+		{"serves readers while it writes", withStore(concurrentReaders)},
 	} {
 		t.Run(c.name, func(t *testing.T) { c.run(t, open(t)) })
 	}
+}
+
+// withStore runs a test on one new store and its empty model.
+func withStore(test func(*testing.T, state.Engine, storetest.Model)) func(*testing.T, state.Backend) {
+	return func(t *testing.T, b state.Backend) { test(t, storetest.Open(t, b), storetest.Model{}) }
 }
 
 func must(t testing.TB, err error) {
@@ -62,9 +68,8 @@ func mustApply(t testing.TB, e state.Engine, m storetest.Model, b *state.Batch) 
 	storetest.MustEqual(t, e, m)
 }
 
-func opensEmpty(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
-	storetest.MustEqual(t, e, storetest.Model{})
+func isEmpty(t *testing.T, e state.Engine, m storetest.Model) {
+	storetest.MustEqual(t, e, m)
 	if p, ok := e.Position(); ok {
 		t.Errorf("position = %v of an empty store", p)
 	}
@@ -73,9 +78,7 @@ func opensEmpty(t *testing.T, b state.Backend) {
 	}
 }
 
-func getsWhatWasPut(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
-	m := storetest.Model{}
+func getsWhatWasPut(t *testing.T, e state.Engine, m storetest.Model) {
 	mustApply(t, e, m, storetest.Build("a=1", "b=2", "c=3"))
 	mustApply(t, e, m, storetest.Build("b=22", "a", "missing"))
 	if e.Size() < 4 {
@@ -83,17 +86,13 @@ func getsWhatWasPut(t *testing.T, b state.Backend) {
 	}
 }
 
-func appliesInOrder(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
-	m := storetest.Model{}
+func appliesInOrder(t *testing.T, e state.Engine, m storetest.Model) {
 	mustApply(t, e, m, storetest.Build("a=1", "a=2", "b=1", "b", "c", "c=1", "d=1", "<e", "b=9"))
 	mustApply(t, e, m, storetest.Build("a=0", "<c", "a=5", "<b", "bb=1"))
 	mustApply(t, e, m, &state.Batch{})
 }
 
-func scansRanges(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
-	m := storetest.Model{}
+func scansRanges(t *testing.T, e state.Engine, m storetest.Model) {
 	mustApply(t, e, m, storetest.Build("a=1", "ab=2", "b=3", "ba=4", "c=5", "\xff=6", "\xff\xff=7"))
 	bounds := [][]byte{nil, {}, []byte("a"), []byte("aa"), []byte("b"), []byte("c"), []byte("d"), {0xff}, {0xff, 0xff}, {0xff, 0xff, 0}}
 	for _, from := range bounds {
@@ -109,9 +108,8 @@ func scansRanges(t *testing.T, b state.Backend) {
 	}
 }
 
-func scanStops(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
-	mustApply(t, e, storetest.Model{}, storetest.Build("a=1", "b=2", "c=3", "d=4"))
+func scanStops(t *testing.T, e state.Engine, m storetest.Model) {
+	mustApply(t, e, m, storetest.Build("a=1", "b=2", "c=3", "d=4"))
 	for _, reverse := range []bool{false, true} {
 		for stop := 1; stop <= 4; stop++ {
 			calls := 0
@@ -123,9 +121,7 @@ func scanStops(t *testing.T, b state.Backend) {
 	}
 }
 
-func deletesBefore(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
-	m := storetest.Model{}
+func deletesBefore(t *testing.T, e state.Engine, m storetest.Model) {
 	var key []byte
 	for window := range int64(20) {
 		batch := &state.Batch{}
@@ -237,9 +233,7 @@ func keepsVersions(t *testing.T, b state.Backend) {
 	expect("a", 1000, "a from 256")
 }
 
-func oddKeys(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
-	m := storetest.Model{}
+func oddKeys(t *testing.T, e state.Engine, m storetest.Model) {
 	batch := &state.Batch{}
 	batch.Put(nil, []byte("the empty key"))
 	batch.Put([]byte("empty"), nil)
@@ -254,9 +248,7 @@ func oddKeys(t *testing.T, b state.Backend) {
 	mustApply(t, e, m, storetest.Build("longer", "!badger!key", "long=short"))
 }
 
-func loads(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
-	m := storetest.Model{}
+func loads(t *testing.T, e state.Engine, m storetest.Model) {
 	for round := range 5 {
 		batch := &state.Batch{}
 		for i := range 500 {
@@ -276,9 +268,7 @@ func loads(t *testing.T, b state.Backend) {
 	mustApply(t, e, m, storetest.Build("key-001=after", "key-002", "zzz=1"))
 }
 
-func loadsOverContents(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
-	m := storetest.Model{}
+func loadsOverContents(t *testing.T, e state.Engine, m storetest.Model) {
 	mustApply(t, e, m, storetest.Build("a=1", "b=1", "c=1"))
 	for _, batch := range []*state.Batch{storetest.Build("b=2", "d=2"), storetest.Build("<b", "c", "d=3")} {
 		must(t, e.Load(batch))
@@ -288,10 +278,9 @@ func loadsOverContents(t *testing.T, b state.Backend) {
 	storetest.MustEqual(t, e, m)
 }
 
-func keepsPosition(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
+func keepsPosition(t *testing.T, e state.Engine, m storetest.Model) {
 	for i := range int64(3) {
-		mustApply(t, e, storetest.Model{}, storetest.Build(fmt.Sprintf("k=%d", i)))
+		mustApply(t, e, m, storetest.Build(fmt.Sprintf("k=%d", i)))
 		want := state.Position{Offset: i * 10, LeaderEpoch: int32(i) - 1, Last: state.RecordID{Offset: i, Fingerprint: ^uint64(i)}}
 		must(t, e.Checkpoint(want))
 		if got, ok := e.Position(); !ok || got != want {
@@ -308,10 +297,7 @@ func clears(t *testing.T, b state.Backend) {
 	must(t, e.Load(storetest.Build("c=3")))
 	for range 2 {
 		must(t, e.Clear())
-		storetest.MustEqual(t, e, storetest.Model{})
-		if p, ok := e.Position(); ok {
-			t.Errorf("position after Clear = %v", p)
-		}
+		isEmpty(t, e, storetest.Model{})
 		must(t, e.Load(storetest.Build("d=4")))
 	}
 	must(t, e.Checkpoint(state.Position{Offset: 1}))
@@ -381,8 +367,7 @@ func keepsApart(t *testing.T, b state.Backend) {
 
 // concurrentReaders checks that a Scan sees no torn batch: every batch sets all
 // keys to the same value.
-func concurrentReaders(t *testing.T, b state.Backend) {
-	e := storetest.Open(t, b)
+func concurrentReaders(t *testing.T, e state.Engine, _ storetest.Model) {
 	write := func(round int) {
 		batch := &state.Batch{}
 		for i := range 20 {
@@ -397,12 +382,7 @@ func concurrentReaders(t *testing.T, b state.Backend) {
 	var readers sync.WaitGroup
 	for range 2 {
 		readers.Go(func() {
-			for {
-				select {
-				case <-done:
-					return
-				default:
-				}
+			for !wake.IsClosed(done) {
 				values := map[string]bool{}
 				count := 0
 				err := e.Scan(nil, nil, false, func(_, value []byte) bool { values[string(value)] = true; count++; return true })
