@@ -16,22 +16,20 @@ type API struct {
 
 // Table is an immutable set of served APIs.
 type Table struct {
-	rows []API  // sorted by key
-	at   []int8 // index in rows by key, -1 for none
-	// roots are the compiled schemas, parallel to rows.
-	roots []*field
+	rows  []API                   // sorted by key
+	roots [kmsg.MaxKey + 1]*field // the compiled schemas by key, or nil
 }
 
 // NewTable returns the table for rows. It fails if a key appears twice, has no schema, or has
 // versions that kmsg does not know.
 func NewTable(rows []API) (*Table, error) {
-	t := &Table{at: slices.Repeat([]int8{-1}, kmsg.MaxKey+1)}
+	t := &Table{}
 	t.rows = slices.SortedFunc(slices.Values(rows), func(a, b API) int { return cmp.Compare(a.Key, b.Key) })
-	for i, r := range t.rows {
-		if r.Key < 0 || int(r.Key) >= len(t.at) {
+	for _, r := range t.rows {
+		if r.Key < 0 || r.Key > kmsg.MaxKey {
 			return nil, fmt.Errorf("api key %d does not exist", r.Key)
 		}
-		if t.at[r.Key] >= 0 {
+		if t.roots[r.Key] != nil {
 			return nil, fmt.Errorf("api key %d (%s) is in the table twice", r.Key, kmsg.NameForKey(r.Key))
 		}
 		if _, ok := schemas[r.Key]; !ok {
@@ -40,12 +38,11 @@ func NewTable(rows []API) (*Table, error) {
 		if known := kmsg.RequestForKey(r.Key).MaxVersion(); r.Min < 0 || r.Min > r.Max || r.Max > known {
 			return nil, fmt.Errorf("api key %d (%s): versions %d to %d are not within 0 to %d", r.Key, kmsg.NameForKey(r.Key), r.Min, r.Max, known)
 		}
-		root, err := compiled[r.Key]()
+		root, err := compile(schemas[r.Key])
 		if err != nil {
 			return nil, err
 		}
-		t.at[r.Key] = int8(i)
-		t.roots = append(t.roots, root)
+		t.roots[r.Key] = root
 	}
 	return t, nil
 }
@@ -55,10 +52,11 @@ func (t *Table) Rows() []API { return t.rows }
 
 // Lookup returns the row for a key.
 func (t *Table) Lookup(key int16) (*API, bool) {
-	if key < 0 || int(key) >= len(t.at) || t.at[key] < 0 {
+	i, found := slices.BinarySearchFunc(t.rows, key, func(r API, key int16) int { return cmp.Compare(r.Key, key) })
+	if !found {
 		return nil, false
 	}
-	return &t.rows[t.at[key]], true
+	return &t.rows[i], true
 }
 
 // Name returns the name of an API in Kafka, or "Unknown".

@@ -82,26 +82,13 @@ var clientIDField = field{kind: stringKind}
 // checkRest decodes the client ID, then checks the header's tagged fields and the body.
 func (t *Table) checkRest(r *Request, rest []byte) error {
 	g := guard{rest: rest, version: r.Version}
-	n, err := g.length(&clientIDField, false)
-	if err != nil {
-		return err
-	}
-	if n > 0 {
-		r.ClientID = string(g.rest[:n])
-		g.rest = g.rest[n:]
-	}
-	root := t.roots[t.at[r.Key]]
+	r.ClientID = string(g.take(g.length(&clientIDField, false)))
 	g.flexible = r.Body.IsFlexible()
 	if g.flexible {
-		if err := g.tags(nil); err != nil {
-			return err
-		}
+		g.tags(nil)
 	}
-	body := g.rest
-	if err := g.structure(root); err != nil {
-		return err
-	}
+	r.encoded = g.rest
+	g.structure(t.roots[r.Key])
 	r.Decoded = g.memory
-	r.encoded = body
-	return nil
+	return g.err
 }

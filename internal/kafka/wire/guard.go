@@ -1,10 +1,12 @@
 package wire
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 )
@@ -23,25 +25,22 @@ var (
 // about 60,000 topics or 90,000 partitions in a request.
 const maxDecoded = 32 << 20
 
-// These are the estimated response sizes, in bytes, for each string, struct or number in a request's arrays. They
+// answerMemory holds the estimated response sizes, in bytes, for each string, struct or number in a request's arrays. They
 // count toward maxDecoded, because a small request can cause a large response. Strings cost the most, since each may
 // name a whole topic or group to describe.
-const (
-	nameAnswer   = 500
-	structAnswer = 256
-	numberAnswer = 128
-)
+var answerMemory = [structKind + 1]int{stringKind: 500, structKind: 256, fixedKind: 128}
 
 // maxTags bounds the tagged fields of a struct. No request has more than five.
 const maxTags = 64
 
 // guard validates a request without allocating. If guard accepts a request, kmsg can decode it within maxDecoded
-// bytes and without reading past its end.
+// bytes and without reading past its end. It keeps its first error, which also ends all loops.
 type guard struct {
 	rest     []byte
 	version  int16
 	flexible bool
 	memory   int // estimated decoded size so far
+	err      error
 }
 
 // Reasons for ErrMalformed.
@@ -59,213 +58,160 @@ var (
 	errPresence   = errors.New("has a struct that is neither present nor null")
 )
 
-func (g *guard) value(f *field) error {
+func (g *guard) fail(err error) { g.err = cmp.Or(g.err, err) }
+
+// charge adds to the estimated decoded size.
+func (g *guard) charge(bytes int) {
+	g.memory += bytes
+	if g.memory > maxDecoded {
+		g.fail(errMemory)
+	}
+}
+
+func (g *guard) value(f *field) {
 	switch f.kind {
 	case fixedKind:
-		return g.skip(f.size)
+		g.take(f.size)
 	case stringKind:
-		n, err := g.length(f, false)
-		if err != nil || n < 0 {
-			return err
-		}
+		n := g.length(f, false)
 		if n > math.MaxInt16 { // too long for older versions and for the coordinators' records
-			return errLongString
+			g.fail(errLongString)
 		}
-		return g.skip(n)
+		g.take(n)
 	case bytesKind:
-		n, err := g.length(f, true)
-		if err != nil || n < 0 {
-			return err
-		}
-		return g.skip(n)
+		g.take(g.length(f, true))
 	case arrayKind:
-		return g.array(f)
+		g.array(f)
 	default:
-		return g.structure(f)
+		g.structure(f)
 	}
 }
 
-func (g *guard) array(f *field) error {
-	n, err := g.length(f, true)
-	if err != nil || n <= 0 {
-		return err
-	}
-	if n > len(g.rest) { // each element has at least one byte
-		return errLength
+func (g *guard) array(f *field) {
+	n := g.length(f, true)
+	if n == 0 {
+		return
 	}
 	e := f.elem
-	g.memory += n * e.memory
-	switch e.kind {
-	case stringKind:
-		g.memory += n * nameAnswer
-	case structKind:
-		g.memory += n * structAnswer
-	case fixedKind:
-		g.memory += n * numberAnswer
-	}
-	if g.memory > maxDecoded {
-		return errMemory
-	}
+	g.charge(n * (e.memory + answerMemory[e.kind]))
 	if e.kind == fixedKind {
-		if n > len(g.rest)/e.size {
-			return errLength
-		}
-		return g.skip(n * e.size)
+		g.take(g.within(n * e.size))
+		return
 	}
-	for range n {
-		if err := g.value(e); err != nil {
-			return err
-		}
+	for ; n > 0 && g.err == nil; n-- {
+		g.value(e)
 	}
-	return nil
 }
 
-func (g *guard) structure(f *field) error {
+func (g *guard) structure(f *field) {
 	if f.nullable != never {
-		if len(g.rest) == 0 {
-			return errShort
-		}
-		present := int8(g.rest[0])
-		g.rest = g.rest[1:]
+		present := int8(g.take(1)[0])
 		if present == -1 {
-			return nil
+			return
 		}
 		if present != 1 {
-			return errPresence
+			g.fail(errPresence)
 		}
 		g.memory += f.memory
 	}
 	for i := range f.fields {
 		if e := &f.fields[i]; g.version >= e.min && g.version <= e.max {
-			if err := g.value(e); err != nil {
-				return err
-			}
+			g.value(e)
 		}
 	}
-	if !g.flexible {
-		return nil
+	if g.flexible {
+		g.tags(f.tagged)
 	}
-	return g.tags(f.tagged)
 }
 
 // tags checks a section of tagged fields (KIP-482): their number, then tag, size and bytes of each.
 // Tags must increase.
-func (g *guard) tags(known []field) error {
-	count, err := g.uvarint()
-	if err != nil {
-		return err
-	}
+func (g *guard) tags(known []field) {
+	count := g.uvarint()
 	if count > maxTags {
-		return errManyTags
+		g.fail(errManyTags)
 	}
-	last := int64(-1)
-	for i := range count {
-		tag, err := g.uvarint()
-		if err != nil {
-			return err
+	last := -1
+	for i := 0; i < count && g.err == nil; i++ {
+		tag := g.uvarint()
+		if tag <= last {
+			g.fail(errTagOrder)
 		}
-		if int64(tag) <= last {
-			return errTagOrder
-		}
-		last = int64(tag)
-		size, err := g.uvarint()
-		if err != nil {
-			return err
-		}
-		if int64(size) > int64(len(g.rest)) {
-			return errLength
-		}
+		last = tag
+		data := g.take(g.within(g.uvarint()))
 		if i == 0 {
-			g.memory += firstTag
+			g.charge(firstTag)
 		} else {
-			g.memory += nextTag
+			g.charge(nextTag)
 		}
-		if g.memory > maxDecoded {
-			return errMemory
-		}
-		if err := g.tag(known, tag, int(size)); err != nil {
-			return err
+		if at := slices.IndexFunc(known, func(f field) bool { return int(f.tag) == tag }); at >= 0 {
+			g.tag(&known[at], data)
 		}
 	}
-	return nil
 }
 
-// tag checks a tagged field of size bytes.
-func (g *guard) tag(known []field, tag uint32, size int) error {
-	for i := range known {
-		f := &known[i]
-		if int64(f.tag) != int64(tag) {
-			continue
-		}
-		inner := *g
-		inner.rest = g.rest[:size]
-		if err := inner.value(f); err != nil {
-			return err
-		}
-		if len(inner.rest) != 0 {
-			return errTagSize
-		}
-		g.memory = inner.memory
-		break
+// tag checks that data is exactly one value of a tagged field.
+func (g *guard) tag(f *field, data []byte) {
+	after := g.rest
+	g.rest = data
+	g.value(f)
+	if len(g.rest) != 0 {
+		g.fail(errTagSize)
 	}
-	return g.skip(size)
+	g.rest = after
 }
 
-// length reads the length prefix of a string, byte string or array, and returns -1 for null. In non-flexible
+// length reads the length prefix of a string, byte string or array, and returns 0 for null. In non-flexible
 // versions, the prefix is four bytes if wide is true, and two otherwise.
-func (g *guard) length(f *field, wide bool) (int, error) {
+func (g *guard) length(f *field, wide bool) int {
 	n := 0
 	switch {
 	case g.flexible:
-		u, err := g.uvarint()
-		if err != nil {
-			return 0, err
-		}
-		if u > math.MaxInt32 {
-			return 0, errLength
-		}
-		n = int(u) - 1
+		n = g.uvarint() - 1
 	case wide:
-		if len(g.rest) < 4 {
-			return 0, errShort
-		}
-		n = int(int32(binary.BigEndian.Uint32(g.rest)))
-		g.rest = g.rest[4:]
+		n = int(int32(binary.BigEndian.Uint32(g.take(4))))
 	default:
-		if len(g.rest) < 2 {
-			return 0, errShort
-		}
-		n = int(int16(binary.BigEndian.Uint16(g.rest)))
-		g.rest = g.rest[2:]
+		n = int(int16(binary.BigEndian.Uint16(g.take(2))))
 	}
 	switch {
 	case n < -1:
-		return 0, errNegative
+		g.fail(errNegative)
 	case n == -1 && g.version < f.nullable:
-		return 0, errNull
-	case n > len(g.rest):
-		return 0, errLength
+		g.fail(errNull)
 	}
-	return n, nil
+	return g.within(max(n, 0)) // this also bounds an array, because each element has at least one byte
 }
 
-func (g *guard) skip(n int) error {
+// within returns n if that many bytes are left. Otherwise it fails, and returns 0.
+func (g *guard) within(n int) int {
 	if n > len(g.rest) {
-		return errShort
+		g.fail(errLength)
+		return 0
 	}
+	return n
+}
+
+// take consumes n bytes. If fewer are left, it fails, and returns enough zeros for any number.
+func (g *guard) take(n int) []byte {
+	if n > len(g.rest) {
+		g.fail(errShort)
+		return make([]byte, 8)
+	}
+	taken := g.rest[:n]
 	g.rest = g.rest[n:]
-	return nil
+	return taken
 }
 
 // uvarint reads an unsigned number of at most 32 bits in at most five bytes.
-func (g *guard) uvarint() (uint32, error) {
+func (g *guard) uvarint() int {
 	v, n := kbin.Uvarint(g.rest)
 	switch {
 	case n == 0:
-		return 0, errShort
+		g.fail(errShort)
 	case n < 0:
-		return 0, errVarint
+		g.fail(errVarint)
+	default:
+		g.rest = g.rest[n:]
 	}
-	g.rest = g.rest[n:]
-	return v, nil
+	return int(min(v, math.MaxInt32)) // an int may have only 32 bits, and no valid length is that large
 }

@@ -81,8 +81,9 @@ func TestSchemasMatchKmsg(t *testing.T) {
 					request.SetVersion(version)
 					body := request.AppendTo(nil)
 					g := guard{rest: body, version: version, flexible: request.IsFlexible()}
-					if err := g.structure(table.roots[table.at[row.Key]]); err != nil {
-						t.Fatalf("%v: %x of %+v", err, body, request)
+					g.structure(table.roots[row.Key])
+					if g.err != nil {
+						t.Fatalf("%v: %x of %+v", g.err, body, request)
 					}
 					if len(g.rest) != 0 {
 						t.Fatalf("%d of %d bytes are left", len(g.rest), len(body))

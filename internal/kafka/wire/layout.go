@@ -46,8 +46,9 @@ func (l *Layout) Check(value []byte) error {
 	}
 	// Disable the memory limit. The log already bounds a record's size, and there is no response to build.
 	g := guard{rest: value[2:], version: version, flexible: version >= l.flexible, memory: math.MinInt}
-	if err := g.structure(l.root); err != nil {
-		return fmt.Errorf("%w: the value %w", ErrMalformed, err)
+	g.structure(l.root)
+	if g.err != nil {
+		return fmt.Errorf("%w: the value %w", ErrMalformed, g.err)
 	}
 	return nil
 }

@@ -16,9 +16,6 @@ var identities = []string{"Topic", "TopicID", "Partition", "ResourceType", "Reso
 // Refuse builds a response that rejects an entire request. It fills in every error code and error message field, both
 // at the top level and for each item.
 func Refuse(request kmsg.Request, err *kerr.Error) kmsg.Response {
-	if alter, ok := request.(*kmsg.AlterUserSCRAMCredentialsRequest); ok {
-		return refuseUsers(alter, err)
-	}
 	response := request.ResponseKind()
 	refuse(reflect.ValueOf(response).Elem(), reflect.ValueOf(request).Elem(), err)
 	refuseLists(response, request, err)
@@ -45,23 +42,6 @@ func refuse(response, request reflect.Value, err *kerr.Error) {
 			to.Set(refuseItems(to.Type(), name, from, err))
 		}
 	}
-}
-
-// refuseUsers returns one result for each user in either list of the request.
-func refuseUsers(request *kmsg.AlterUserSCRAMCredentialsRequest, err *kerr.Error) kmsg.Response {
-	var users []string
-	for _, d := range request.Deletions {
-		users = append(users, d.Name)
-	}
-	for _, u := range request.Upsertions {
-		users = append(users, u.Name)
-	}
-	slices.Sort(users)
-	response := request.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
-	for _, user := range slices.Compact(users) {
-		response.Results = append(response.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: user, ErrorCode: err.Code, ErrorMessage: &err.Description})
-	}
-	return response
 }
 
 // hasErrors reports whether a field is a list of items that can have an error each.

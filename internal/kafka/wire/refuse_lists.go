@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// refuseLists fills in the per-item errors for ACL and quota changes, whose responses don't mirror their requests.
+// refuseLists fills in the per-item errors for changes of ACLs, quotas and users, whose responses don't mirror their requests.
 func refuseLists(response kmsg.Response, request kmsg.Request, err *kerr.Error) {
 	switch r := request.(type) {
 	case *kmsg.CreateACLsRequest:
@@ -19,6 +19,19 @@ func refuseLists(response kmsg.Response, request kmsg.Request, err *kerr.Error) 
 		response.(*kmsg.DeleteACLsResponse).Results = slices.Repeat([]kmsg.DeleteACLsResponseResult{{ErrorCode: err.Code}}, len(r.Filters))
 		for i := range min(len(r.Filters), explainedItems) {
 			response.(*kmsg.DeleteACLsResponse).Results[i].ErrorMessage = &err.Description
+		}
+	case *kmsg.AlterUserSCRAMCredentialsRequest: // one result for each user in either list
+		var users []string
+		for _, d := range r.Deletions {
+			users = append(users, d.Name)
+		}
+		for _, u := range r.Upsertions {
+			users = append(users, u.Name)
+		}
+		slices.Sort(users)
+		results := &response.(*kmsg.AlterUserSCRAMCredentialsResponse).Results
+		for _, user := range slices.Compact(users) {
+			*results = append(*results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: user, ErrorCode: err.Code, ErrorMessage: &err.Description})
 		}
 	case *kmsg.AlterClientQuotasRequest:
 		entries := response.(*kmsg.AlterClientQuotasResponse).Entries

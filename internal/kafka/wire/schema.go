@@ -5,7 +5,6 @@ import (
 	"math"
 	"strconv"
 	"strings"
-	"sync"
 )
 
 // kind is the type of a field.
@@ -56,16 +55,6 @@ func compile(schema string) (*field, error) {
 	}
 	return root, nil
 }
-
-// compiled are the schemas by API key. Each is compiled when the first table needs it, and shared
-// by all tables.
-var compiled = func() map[int16]func() (*field, error) {
-	all := make(map[int16]func() (*field, error), len(schemas))
-	for key, schema := range schemas {
-		all[key] = sync.OnceValues(func() (*field, error) { return compile(schema) })
-	}
-	return all
-}()
 
 type schemaParser struct {
 	rest string
