@@ -3,6 +3,8 @@ package properties
 import (
 	"errors"
 	"fmt"
+	"regexp"
+	"strconv"
 	"strings"
 )
 
@@ -14,7 +16,7 @@ import (
 // digit, or contains anything other than letters, digits, '_', '-', '.' and '$'. The class is ignored, because the
 // mechanism is set separately.
 func parseJAAS(text string) (map[string]string, error) {
-	t := tokenizer{rest: []rune(text)}
+	t := tokenizer{rest: text}
 	class, flag := t.next(), t.next()
 	if class.kind != word || flag.kind != word {
 		return nil, errors.New(`begin with the login module and "required"`)
@@ -52,89 +54,42 @@ type token struct {
 
 const word rune = -1
 
-type tokenizer struct{ rest []rune }
+// The parts of the JAAS syntax.
+const (
+	// A comment is either /* ... */, or a slash and the rest of its line.
+	blanksAndComments = `(?:[\x00- ]|/\*.*?(?:\*/|$)|/[^\n]*)*`
+	// A word can't begin with a digit, '.' or '-', because Java would parse a number there.
+	bareWord = `([a-zA-Z_$\x{a0}-\x{10ffff}][\w$.\x{a0}-\x{10ffff}-]*)`
+	// A string ends at its closing quote or with its line. The groups include the opening quote.
+	quotedWord = `("(?:\\.|[^"\n\r])*)"?|('(?:\\.|[^'\n\r])*)'?`
+)
+
+var (
+	// nextToken matches any text.
+	nextToken = regexp.MustCompile(`(?s)^` + blanksAndComments + `(?:` + bareWord + `|` + quotedWord + `|(.?))`)
+	// jaasEscape matches Java's backslash escapes, including octal ones up to \377.
+	jaasEscape = regexp.MustCompile(`(?s)\\(?:[0-3]?[0-7]{1,2}|.)`)
+)
+
+type tokenizer struct{ rest string }
 
 func (t *tokenizer) next() token {
-	t.skipBlanksAndComments()
-	if len(t.rest) == 0 {
-		return token{}
+	match := nextToken.FindStringSubmatch(t.rest)
+	t.rest = t.rest[len(match[0]):]
+	switch bare, quoted, sign := match[1], match[2]+match[3], match[4]; {
+	case bare != "":
+		return token{word, bare}
+	case quoted != "":
+		return token{word, jaasEscape.ReplaceAllStringFunc(quoted[1:], unescapeJAAS)}
+	case sign != "":
+		return token{kind: rune(sign[0])}
 	}
-	c := t.rest[0]
-	switch {
-	case c == '"' || c == '\'':
-		return t.quoted(c)
-	case !inWord(c) || strings.ContainsRune("0123456789.-", c): // Java would parse a number here
-		t.rest = t.rest[1:]
-		return token{kind: c}
-	}
-	n := 1
-	for n < len(t.rest) && inWord(t.rest[n]) {
-		n++
-	}
-	text := string(t.rest[:n])
-	t.rest = t.rest[n:]
-	return token{word, text}
+	return token{}
 }
 
-func inWord(c rune) bool {
-	letter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
-	digit := c >= '0' && c <= '9'
-	return letter || digit || c >= 160 || strings.ContainsRune("_$.-", c)
-}
-
-// quoted reads a string up to the closing quote or the end of the line. It supports Java's backslash escapes,
-// including octal ones.
-func (t *tokenizer) quoted(quote rune) token {
-	var text []rune
-	for t.rest = t.rest[1:]; len(t.rest) > 0 && t.rest[0] != '\n' && t.rest[0] != '\r'; t.rest = t.rest[1:] {
-		c := t.rest[0]
-		if c == quote {
-			t.rest = t.rest[1:]
-			break
-		}
-		if c == '\\' && len(t.rest) > 1 {
-			t.rest = t.rest[1:]
-			c = t.rest[0]
-			if c >= '0' && c <= '7' {
-				text = append(text, t.octal())
-				continue
-			}
-			c = escaped(c, "abfnrtv", "\a\b\f\n\r\t\v")
-		}
-		text = append(text, c)
+func unescapeJAAS(escape string) string {
+	if code, err := strconv.ParseUint(escape[1:], 8, 8); err == nil {
+		return string(rune(code))
 	}
-	return token{word, string(text)}
-}
-
-// octal reads an octal escape of up to \377. The caller consumes the last digit.
-func (t *tokenizer) octal() rune {
-	digits := 0
-	value := rune(0)
-	limit := 2
-	if t.rest[0] <= '3' {
-		limit = 3
-	}
-	for digits < min(limit, len(t.rest)) && t.rest[digits] >= '0' && t.rest[digits] <= '7' {
-		value = value*8 + t.rest[digits] - '0'
-		digits++
-	}
-	t.rest = t.rest[digits-1:]
-	return value
-}
-
-func (t *tokenizer) skipBlanksAndComments() {
-	for len(t.rest) > 0 {
-		switch {
-		case t.rest[0] <= ' ':
-			t.rest = t.rest[1:]
-		case t.rest[0] == '/' && len(t.rest) > 1 && t.rest[1] == '*':
-			_, rest, _ := strings.Cut(string(t.rest[2:]), "*/")
-			t.rest = []rune(rest)
-		case t.rest[0] == '/':
-			_, rest, _ := strings.Cut(string(t.rest), "\n")
-			t.rest = []rune(rest)
-		default:
-			return
-		}
-	}
+	return escaped(escape[1:], "abfnrtv", "\a\b\f\n\r\t\v")
 }

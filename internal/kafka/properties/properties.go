@@ -126,10 +126,7 @@ func newSettings(values map[string]string) *settings {
 	return s
 }
 
-func (s *settings) get(name string) string {
-	delete(s.unused, name)
-	return strings.TrimSpace(s.values[name])
-}
+func (s *settings) get(name string) string { return strings.TrimSpace(s.secret(name)) }
 
 // secret returns a value without trimming it, because a password may begin or end with a space.
 func (s *settings) secret(name string) string {

@@ -18,6 +18,9 @@ func TestSyntax(t *testing.T) {
 	if got, err := parse([]byte("password=\xc3\xbc")); err != nil || got["password"] != "ü" {
 		t.Errorf("UTF-8: got %q, %v", got, err)
 	}
+	if got, err := parse([]byte(`password=\uD83D\uDD11\u0041`)); err != nil || got["password"] != "\U0001F511A" {
+		t.Errorf("a surrogate pair: got %q, %v", got, err)
+	}
 	if _, err := parse([]byte(`path=C:\users`)); err == nil || !strings.Contains(err.Error(), "path: ") {
 		t.Errorf("an invalid escape: %v", err)
 	}

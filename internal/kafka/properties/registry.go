@@ -1,15 +1,12 @@
 package properties
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
@@ -104,8 +101,7 @@ func bearer(s *settings, trust *tls.Config) (func() (map[string]string, error), 
 		if credentials.TokenURL == "" || credentials.ClientID == "" || credentials.ClientSecret == "" {
 			return nil, errors.New("OAUTHBEARER lacks a setting: set bearer.auth.issuer.endpoint.url, bearer.auth.client.id and bearer.auth.client.secret")
 		}
-		server := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust}}
-		tokens = credentials.TokenSource(context.WithValue(context.Background(), oauth2.HTTPClient, server))
+		tokens = tokenSource(credentials, trust)
 	default:
 		return nil, fmt.Errorf("bearer.auth.credentials.source is %q: use STATIC_TOKEN or OAUTHBEARER", source)
 	}

@@ -3,11 +3,13 @@ package properties
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -77,10 +79,8 @@ func withPassword(mechanism string, jaas *settings) (sasl.Mechanism, error) {
 func accept(s *settings, setting string, classes ...string) error {
 	class := s.get(setting)
 	name := class[strings.LastIndexByte(class, '.')+1:]
-	for _, accepted := range append(classes, "") {
-		if name == accepted {
-			return nil
-		}
+	if name == "" || slices.Contains(classes, name) {
+		return nil
 	}
 	return fmt.Errorf("%s is %s, which is not supported: set stream.Config.SASL in the program, or use another login", setting, class)
 }
@@ -135,8 +135,7 @@ func tokensOf(endpoint *url.URL, s, jaas *settings) (func() (string, error), err
 	if err != nil {
 		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
 	}
-	server := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust}}
-	source := credentials.TokenSource(context.WithValue(context.Background(), oauth2.HTTPClient, server))
+	source := tokenSource(credentials, trust)
 	return func() (string, error) {
 		token, err := source.Token()
 		if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok && refused.Response.StatusCode/100 == 4 {
@@ -147,6 +146,12 @@ func tokensOf(endpoint *url.URL, s, jaas *settings) (func() (string, error), err
 		}
 		return token.AccessToken, nil
 	}, nil
+}
+
+// tokenSource returns a source that requests tokens from a server, and caches each until it expires.
+func tokenSource(credentials clientcredentials.Config, trust *tls.Config) oauth2.TokenSource {
+	server := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust}}
+	return credentials.TokenSource(context.WithValue(context.Background(), oauth2.HTTPClient, server))
 }
 
 // AWSLogin returns the Amazon MSK login mechanism for a profile.

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf16"
 	"unicode/utf8"
 )
 
@@ -62,15 +64,11 @@ func parseEntries(data []byte) (entries []Entry, err error) {
 		text = string(runes)
 	}
 	for number, line := range logicalLines(text) {
-		end := keyLength(line)
-		rest := strings.TrimLeft(line[end:], blanks)
-		if rest != "" && (rest[0] == '=' || rest[0] == ':') {
-			rest = strings.TrimLeft(rest[1:], blanks)
-		}
-		name, errName := unescape(line[:end])
-		value, errValue := unescape(rest)
+		key := keyAndSeparator.FindStringSubmatch(line)
+		name, errName := unescape(key[1])
+		value, errValue := unescape(line[len(key[0]):])
 		if invalid := cmp.Or(errName, errValue); invalid != nil {
-			err = errors.Join(err, fmt.Errorf("line %d: %s: %w", number, line[:end], invalid))
+			err = errors.Join(err, fmt.Errorf("line %d: %s: %w", number, key[1], invalid))
 			continue
 		}
 		entries = append(entries, Entry{number, name, value})
@@ -109,50 +107,36 @@ func logicalLines(text string) iter.Seq2[int, string] {
 	}
 }
 
-// keyLength returns the position of the first separator that is not escaped.
-func keyLength(line string) int {
-	for i := 0; i < len(line); i++ {
-		switch line[i] {
-		case '\\':
-			i++
-		case '=', ':', ' ', '\t', '\f':
-			return i
-		}
-	}
-	return len(line)
-}
+// keyAndSeparator matches everything before a line's value, and captures the key. The key ends at the first separator
+// that is not escaped.
+var keyAndSeparator = regexp.MustCompile(`^((?:\\.|[^=: \t\f])*)[ \t\f]*[=:]?[ \t\f]*`)
+
+// propertyEscape matches one escape, or a run of \uXXXX, because a character beyond U+FFFF takes two of those.
+var propertyEscape = regexp.MustCompile(`(?:\\u[[:xdigit:]]{4})+|\\.`)
 
 // unescape replaces \t, \n, \r, \f and \uXXXX. A backslash before another character has no effect.
-func unescape(s string) (string, error) {
-	if !strings.Contains(s, `\`) {
-		return s, nil
-	}
-	var out []rune
-	runes := []rune(s)
-	for i := 0; i < len(runes); i++ {
-		if runes[i] != '\\' || i+1 == len(runes) {
-			out = append(out, runes[i])
-			continue
+func unescape(s string) (text string, err error) {
+	text = propertyEscape.ReplaceAllStringFunc(s, func(escape string) string {
+		if escape[1] != 'u' {
+			return escaped(escape[1:], "tnrf", "\t\n\r\f")
 		}
-		i++
-		if runes[i] != 'u' {
-			out = append(out, escaped(runes[i], "tnrf", "\t\n\r\f"))
-			continue
+		var units []uint16
+		for digits := range strings.SplitSeq(escape[2:], `\u`) {
+			unit, invalid := strconv.ParseUint(digits, 16, 16)
+			if invalid != nil {
+				err = errors.New(`invalid \u: write four hexadecimal digits, or \\ for a backslash`) // don't quote s, which may be a password
+			}
+			units = append(units, uint16(unit))
 		}
-		code, err := strconv.ParseUint(string(runes[i+1:min(i+5, len(runes))]), 16, 16)
-		if err != nil || i+5 > len(runes) {
-			return "", errors.New(`invalid \u: write four hexadecimal digits, or \\ for a backslash`) // don't quote s, which may be a password
-		}
-		out = append(out, rune(code))
-		i += 4
-	}
-	return string(out), nil
+		return string(utf16.Decode(units))
+	})
+	return text, err
 }
 
 // escaped translates an escape character: letters[i] becomes meanings[i], and anything else is unchanged.
-func escaped(c rune, letters, meanings string) rune {
-	if i := strings.IndexRune(letters, c); i >= 0 {
-		return rune(meanings[i])
+func escaped(c, letters, meanings string) string {
+	if i := strings.Index(letters, c); i >= 0 {
+		return meanings[i : i+1]
 	}
 	return c
 }
