@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -33,12 +34,10 @@ type applier struct {
 	old, next *Image
 	names     edit[string, *Topic]
 	ids       edit[UUID, *Topic]
-	ownTopic  map[UUID]bool // topics that belong to next alone, and are safe to modify
-	ownConfig map[UUID]bool
-	touched   []UUID // ids of the topics in the order of their first change
-	seen      map[UUID]bool
-	delta     *Delta
-
+	// touched lists the IDs of the changed topics, in the order of their first change, and isTouched has the same IDs. Such a topic
+	// belongs to next alone, so it is safe to modify.
+	touched     []UUID
+	isTouched   map[UUID]bool
 	acls        map[ACL]bool // true to add, false to remove
 	quotas      edit[QuotaEntity, Rates]
 	credentials edit[credentialKey, scram.Credential]
@@ -47,15 +46,11 @@ type applier struct {
 }
 
 func newApplier(i *Image, offset int64, epoch int32) *applier {
-	next := &Image{
-		offset: offset, epoch: epoch, clusterID: i.clusterID, acls: i.acls, quotas: i.quotas, credentials: i.credentials,
-		controllerID: i.controllerID, controllerEpoch: i.controllerEpoch,
-		brokers: i.brokers, byName: i.byName, byID: i.byID, partitions: i.partitions,
-		brokerConfigs: i.brokerConfigs, groupConfigs: i.groupConfigs, features: i.features,
-		nextProducerID: i.nextProducerID, nextBrokerEpoch: i.nextBrokerEpoch, generation: i.generation,
-	}
-	a := &applier{old: i, next: next, delta: &Delta{Offset: offset},
-		ownTopic: map[UUID]bool{}, ownConfig: map[UUID]bool{}, seen: map[UUID]bool{}}
+	next := new(*i)
+	next.offset = offset
+	next.epoch = epoch
+	next.sorted = new(sortedTopics)
+	a := &applier{old: i, next: next, isTouched: map[UUID]bool{}}
 	a.names.of = &next.byName
 	a.ids.of = &next.byID
 	a.quotas.of = &next.quotas.entities
@@ -137,16 +132,7 @@ func (c *BrokerFenceChange) apply(a *applier) error {
 }
 
 func (c *FeatureChange) apply(a *applier) error {
-	features := maps.Clone(a.next.features)
-	if features == nil {
-		features = map[string]int16{}
-	}
-	if c.Level == 0 {
-		delete(features, c.Name)
-	} else {
-		features[c.Name] = c.Level
-	}
-	a.next.features = features
+	a.next.features = copyWith(a.next.features, c.Name, c.Level, c.Level != 0)
 	return nil
 }
 
@@ -156,12 +142,12 @@ func (a *applier) lookup(id UUID) (*Topic, bool) { return a.next.byID.get(id) }
 func (a *applier) put(t *Topic) {
 	a.names.set(t.Name, t)
 	a.ids.set(t.ID, t)
-	a.ownTopic[t.ID] = true
+	a.touch(t.ID)
 }
 
 func (a *applier) touch(id UUID) {
-	if !a.seen[id] {
-		a.seen[id] = true
+	if !a.isTouched[id] {
+		a.isTouched[id] = true
 		a.touched = append(a.touched, id)
 	}
 }
@@ -172,8 +158,7 @@ func (a *applier) own(id UUID) (*Topic, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: no topic with id %s", ErrInconsistent, id)
 	}
-	a.touch(id)
-	if !a.ownTopic[id] {
+	if !a.isTouched[id] {
 		copied := *t
 		copied.Partitions = slices.Clone(t.Partitions)
 		t = &copied
@@ -192,9 +177,7 @@ func (c *TopicChange) apply(a *applier) error {
 	if _, ok := a.lookup(c.ID); ok || c.ID.IsZero() {
 		return fmt.Errorf("%w: topic %q: id %s exists or is zero", ErrInconsistent, c.Name, c.ID)
 	}
-	a.touch(c.ID)
 	a.put(&Topic{Name: c.Name, ID: c.ID})
-	a.ownConfig[c.ID] = true
 	return nil
 }
 
@@ -246,11 +229,7 @@ func (c *ConfigChange) apply(a *applier) error {
 		if err != nil {
 			return err
 		}
-		if !a.ownConfig[t.ID] {
-			t.Config = maps.Clone(t.Config)
-			a.ownConfig[t.ID] = true
-		}
-		t.Config = setConfig(t.Config, c)
+		t.Config = c.appliedTo(t.Config)
 	case GroupResource:
 		if c.Key == ProtectedKey {
 			a.protections = append(a.protections, c)
@@ -265,43 +244,41 @@ func (c *ConfigChange) apply(a *applier) error {
 				return fmt.Errorf("%w: invalid broker id %.40q", ErrInconsistent, c.Name)
 			}
 		}
-		configs := maps.Clone(a.next.brokerConfigs)
-		if configs == nil {
-			configs = map[int32]map[string]string{}
-		}
-		if config := setConfig(maps.Clone(configs[int32(id)]), c); len(config) > 0 {
-			configs[int32(id)] = config
-		} else {
-			delete(configs, int32(id))
-		}
-		a.next.brokerConfigs = configs
+		config := c.appliedTo(a.next.brokerConfigs[int32(id)])
+		a.next.brokerConfigs = copyWith(a.next.brokerConfigs, int32(id), config, len(config) > 0)
 	default:
 		return fmt.Errorf("%w: configuration of resource %.40q", ErrVersion, c.Resource)
 	}
 	return nil
 }
 
-func setConfig(config map[string]string, c *ConfigChange) map[string]string {
-	if c.Value == nil {
-		delete(config, c.Key)
-		return config
+// appliedTo returns a copy of config with the change.
+func (c *ConfigChange) appliedTo(config map[string]string) map[string]string {
+	return copyWith(config, c.Key, *cmp.Or(c.Value, new("")), c.Value != nil)
+}
+
+// copyWith returns a copy of m in which key has the value if isSet is true, and is absent otherwise.
+func copyWith[K comparable, V any](m map[K]V, key K, value V, isSet bool) map[K]V {
+	copied := map[K]V{}
+	maps.Copy(copied, m)
+	if isSet {
+		copied[key] = value
+	} else {
+		delete(copied, key)
 	}
-	if config == nil {
-		config = map[string]string{}
-	}
-	config[c.Key] = *c.Value
-	return config
+	return copied
 }
 
 func (a *applier) finish() (*Image, *Delta, error) {
 	if a.acls != nil {
 		a.next.acls = a.old.acls.with(a.acls)
 	}
+	delta := &Delta{Offset: a.next.offset}
 	for _, id := range a.touched {
 		before, _ := a.old.TopicByID(id)
 		after, _ := a.next.TopicByID(id)
-		a.delta.topic(before, after)
+		delta.topic(before, after)
 	}
-	a.delta.brokers(a.old, a.next)
-	return a.next, a.delta, nil
+	delta.brokers(a.old, a.next)
+	return a.next, delta, nil
 }

@@ -25,13 +25,11 @@ var limitKeys = []ConfigKey{
 }
 
 // Limits returns the limits that were set at run time for a broker or, failing that, for all brokers.
-func (i *Image) Limits(broker int32) (limits map[string]string) {
+func (i *Image) Limits(broker int32) map[string]string {
+	limits := map[string]string{}
 	for _, config := range [...]map[string]string{i.BrokerConfig(-1), i.BrokerConfig(broker)} {
 		for n := range limitKeys {
 			if value, ok := config[limitKeys[n].Name]; ok {
-				if limits == nil {
-					limits = map[string]string{}
-				}
 				limits[limitKeys[n].Name] = value
 			}
 		}

@@ -1,9 +1,6 @@
 package metadata
 
-import (
-	"maps"
-	"slices"
-)
+import "slices"
 
 // Features with a finalized level in the metadata log (KIP-584, KIP-1022).
 const (
@@ -53,13 +50,9 @@ func (i *Image) TopicConfigDefaults(broker int32, static map[string]string) map[
 		if len(layer) == 0 {
 			continue
 		}
-		merged = maps.Clone(merged)
-		if merged == nil {
-			merged = map[string]string{}
-		}
 		for n := range topicKeys {
 			if value, ok := topicKeys[n].defaultIn(layer); ok {
-				merged[topicKeys[n].Name] = value
+				merged = copyWith(merged, topicKeys[n].Name, value, true)
 			}
 		}
 	}

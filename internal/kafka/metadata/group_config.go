@@ -2,7 +2,6 @@ package metadata
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -132,12 +131,7 @@ func (i *Image) ConfiguredGroupCount() int { return i.groupConfigs.count }
 
 // ConfiguredGroups returns the sorted IDs of the groups that have a configuration.
 func (i *Image) ConfiguredGroups() []string {
-	var ids []string
-	for id := range i.groupConfigs.all {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
+	return slices.Sorted(i.groupConfigs.keys)
 }
 
 // DescribeGroupConfigs returns all configurations of a group, sorted by name.
@@ -159,7 +153,7 @@ func (i *Image) DescribeGroupConfigs(id string, defaults GroupTimes) []Described
 }
 
 func (a *applier) setGroupConfig(c *ConfigChange) {
-	if config := setConfig(maps.Clone(a.next.GroupConfig(c.Name)), c); len(config) > 0 {
+	if config := c.appliedTo(a.next.GroupConfig(c.Name)); len(config) > 0 {
 		a.groups.set(c.Name, config)
 	} else {
 		a.groups.remove(c.Name)

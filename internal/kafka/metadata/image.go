@@ -33,8 +33,13 @@ type Image struct {
 	acls            *ACLs
 	quotas          Quotas
 
-	sortOnce sync.Once
-	sorted   []*Topic
+	sorted *sortedTopics
+}
+
+// sortedTopics caches the result of [Image.Topics].
+type sortedTopics struct {
+	once sync.Once
+	list []*Topic
 }
 
 type Topic struct {
@@ -112,7 +117,7 @@ func (b *Broker) Listener(name string) (Listener, bool) {
 // Empty returns the image before the first entry. Its offset is -1.
 func Empty() *Image {
 	return &Image{
-		offset: -1, controllerID: -1, controllerEpoch: -1,
+		offset: -1, controllerID: -1, controllerEpoch: -1, sorted: new(sortedTopics),
 		acls: &ACLs{}, quotas: Quotas{entities: &shards[QuotaEntity, Rates]{}},
 		byName:       &shards[string, *Topic]{},
 		byID:         &shards[UUID, *Topic]{},
@@ -174,14 +179,15 @@ func (i *Image) TopicByID(id UUID) (*Topic, bool) { return i.byID.get(id) }
 
 // Topics returns all topics, sorted by name.
 func (i *Image) Topics() []*Topic {
-	i.sortOnce.Do(func() {
-		i.sorted = make([]*Topic, 0, i.byName.count)
+	i.sorted.once.Do(func() {
+		list := make([]*Topic, 0, i.byName.count)
 		for _, t := range i.byName.all {
-			i.sorted = append(i.sorted, t)
+			list = append(list, t)
 		}
-		slices.SortFunc(i.sorted, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
+		slices.SortFunc(list, func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
+		i.sorted.list = list
 	})
-	return i.sorted
+	return i.sorted.list
 }
 
 // Partitions returns all partitions with their topics, sorted by topic.

@@ -172,10 +172,6 @@ func (q *Quotas) ForIP(address string) float64 {
 
 // appendChanges appends the changes that create the quotas, in a fixed order.
 func (q *Quotas) appendChanges(changes []Change) []Change {
-	entities := make([]QuotaEntity, 0, q.entities.count)
-	for e := range q.All() {
-		entities = append(entities, e)
-	}
 	compare := func(a, b QuotaName) int {
 		switch {
 		case a.Default == b.Default:
@@ -185,7 +181,7 @@ func (q *Quotas) appendChanges(changes []Change) []Change {
 		}
 		return 1
 	}
-	slices.SortFunc(entities, func(a, b QuotaEntity) int {
+	entities := slices.SortedFunc(q.entities.keys, func(a, b QuotaEntity) int {
 		return cmp.Or(compare(a.User, b.User), compare(a.ClientID, b.ClientID), compare(a.IP, b.IP))
 	})
 	for _, e := range entities {

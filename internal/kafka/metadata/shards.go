@@ -33,6 +33,11 @@ func (s *shards[K, V]) all(yield func(K, V) bool) {
 	}
 }
 
+// keys yields the keys in no particular order.
+func (s *shards[K, V]) keys(yield func(K) bool) {
+	s.all(func(key K, _ V) bool { return yield(key) })
+}
+
 // edit changes one of the maps in an image that is being built. Earlier images share the map, so the edit copies the
 // map on its first change, and each part when it first changes that.
 type edit[K comparable, V any] struct {

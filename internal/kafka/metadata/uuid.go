@@ -47,11 +47,7 @@ func (u UUID) MarshalText() ([]byte, error) {
 	return base64.RawURLEncoding.AppendEncode(nil, u[:]), nil
 }
 
-func (u *UUID) UnmarshalText(text []byte) error {
-	parsed, err := ParseUUID(string(text))
-	if err != nil {
-		return err
-	}
-	*u = parsed
-	return nil
+func (u *UUID) UnmarshalText(text []byte) (err error) {
+	*u, err = ParseUUID(string(text))
+	return err
 }
