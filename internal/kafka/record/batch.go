@@ -104,7 +104,7 @@ func Parse(b []byte) (batch Batch, rest []byte, err error) {
 	if b[magicAt] != Magic {
 		return nil, b, fmt.Errorf("%w: magic %d, want %d", ErrMagic, int8(b[magicAt]), Magic)
 	}
-	length := int64(int32(binary.BigEndian.Uint32(b[lengthAt:]))) + LengthPrefix
+	length := SizeOf(b)
 	if length < HeaderSize {
 		return nil, b, fmt.Errorf("%w: length field %d, at least %d", ErrCorrupt, length-LengthPrefix, HeaderSize-LengthPrefix)
 	}
@@ -298,4 +298,12 @@ func (b Batch) SetLogAppendTime(milliseconds int64) {
 // SetCRC updates the checksum.
 func (b Batch) SetCRC() {
 	binary.BigEndian.PutUint32(b[crcAt:], crc32.Checksum(b[attributesAt:], castagnoli))
+}
+
+// finish completes the header after the records that follow it have changed.
+func (b Batch) finish(codec Codec, count int32) {
+	b.setCodec(codec)
+	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-LengthPrefix))
+	binary.BigEndian.PutUint32(b[countAt:], uint32(count))
+	b.SetCRC()
 }

@@ -134,18 +134,16 @@ func (b *Builder) Build(dst []byte) []byte {
 		dst = append(dst, b.records...)
 	}
 	batch := Batch(dst[start:])
-	binary.BigEndian.PutUint32(batch[lengthAt:], uint32(len(batch)-LengthPrefix))
 	batch.SetLeaderEpoch(-1)
 	batch[magicAt] = Magic
-	binary.BigEndian.PutUint16(batch[attributesAt:], uint16(b.attributes)|uint16(codec))
+	binary.BigEndian.PutUint16(batch[attributesAt:], uint16(b.attributes))
 	binary.BigEndian.PutUint32(batch[lastOffsetDeltaAt:], uint32(max(b.lastDelta, 0)))
 	binary.BigEndian.PutUint64(batch[baseTimestampAt:], uint64(b.baseTimestamp))
 	binary.BigEndian.PutUint64(batch[maxTimestampAt:], uint64(b.maxTimestamp))
 	binary.BigEndian.PutUint64(batch[producerIDAt:], uint64(b.producerID))
 	binary.BigEndian.PutUint16(batch[producerEpochAt:], uint16(b.producerEpoch))
 	binary.BigEndian.PutUint32(batch[baseSequenceAt:], uint32(b.baseSequence))
-	binary.BigEndian.PutUint32(batch[countAt:], uint32(b.count))
-	batch.SetCRC()
+	batch.finish(codec, b.count)
 	return dst
 }
 

@@ -2,6 +2,7 @@ package record
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -79,11 +80,7 @@ func Compress(dst []byte, codec Codec, src []byte) ([]byte, error) {
 }
 
 func writeAll(out *bytes.Buffer, w io.WriteCloser, src []byte) ([]byte, error) {
-	if _, err := w.Write(src); err != nil {
-		return out.Bytes(), err
-	}
-	if err := w.Close(); err != nil {
-		return out.Bytes(), err
-	}
-	return out.Bytes(), nil
+	_, err := w.Write(src)
+	err = errors.Join(err, w.Close())
+	return out.Bytes(), err
 }

@@ -3,7 +3,6 @@ package record
 import (
 	"encoding/binary"
 	"fmt"
-	"math"
 )
 
 // DeleteHorizon returns the time in milliseconds after which compaction may remove the tombstones or
@@ -32,7 +31,7 @@ func (b Batch) From(offset int64) (Batch, error) {
 	dropped := int32(offset - b.BaseOffset())
 	binary.BigEndian.PutUint32(out[lastOffsetDeltaAt:], uint32(b.LastOffsetDelta()-dropped))
 	if sequence := b.BaseSequence(); sequence >= 0 {
-		out.SetBaseSequence((sequence + dropped) & math.MaxInt32)
+		out.SetBaseSequence(AddSequence(sequence, dropped))
 	}
 	out.SetBaseOffset(offset)
 	out.SetCRC()
@@ -62,28 +61,23 @@ func (b Batch) filter(dst []byte, limit int, horizon, first int64, keep func(ind
 			build.AppendAt(int32(r.Offset-first), r.Timestamp, r.Key, r.Value, r.Headers)
 		}
 	}
-	if err := it.Err(); err != nil {
+	err := it.Err()
+	codec := CodecNone // a batch without records is uncompressed
+	if err == nil && build.count > 0 {
+		codec = b.Codec()
+		dst, err = Compress(dst, codec, build.records)
+	}
+	if err != nil {
 		return dst[:start], fmt.Errorf("record: filter batch at offset %d: %w", b.BaseOffset(), err)
 	}
-	if build.count > 0 {
-		var err error
-		if dst, err = Compress(dst, b.Codec(), build.records); err != nil {
-			return dst[:start], fmt.Errorf("record: filter batch at offset %d: %w", b.BaseOffset(), err)
-		}
-	}
 	out := Batch(dst[start:])
-	binary.BigEndian.PutUint32(out[lengthAt:], uint32(len(out)-LengthPrefix))
-	if build.count == 0 {
-		// No records are left, so mark the batch as uncompressed.
-		out[attributesAt+1] &^= codecMask
-	} else if !b.IsLogAppendTime() {
+	if build.count > 0 && !b.IsLogAppendTime() {
 		binary.BigEndian.PutUint64(out[maxTimestampAt:], uint64(build.maxTimestamp))
 	}
 	if horizon >= 0 {
 		out[attributesAt+1] |= deleteHorizonFlag
 		binary.BigEndian.PutUint64(out[baseTimestampAt:], uint64(horizon))
 	}
-	binary.BigEndian.PutUint32(out[countAt:], uint32(build.count))
-	out.SetCRC()
+	out.finish(codec, build.count)
 	return dst, nil
 }

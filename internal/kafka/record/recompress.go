@@ -1,18 +1,14 @@
 package record
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 )
 
 // Recompress appends a copy of the batch to dst, compressed with a different codec. It returns [ErrCorrupt] if the
-// records don't match the header, and [ErrTooLarge] if they exceed limit bytes when decompressed. scratch is an
-// optional reusable buffer.
+// records don't match the header, and [ErrTooLarge] if they exceed limit bytes when decompressed. scratch is a
+// reusable buffer.
 func (b Batch) Recompress(dst []byte, codec Codec, limit int, scratch *[]byte) ([]byte, error) {
-	if scratch == nil {
-		scratch = new([]byte)
-	}
 	plain, err := Decompress(append((*scratch)[:0], b[:HeaderSize]...), b.Codec(), b.Records(), limit)
 	*scratch = plain
 	if err != nil {
@@ -31,10 +27,7 @@ func (b Batch) Recompress(dst []byte, codec Codec, limit int, scratch *[]byte) (
 	if dst, err = Compress(dst, codec, opened.Records()); err != nil {
 		return dst[:start], fmt.Errorf("record: recompress: %w", err)
 	}
-	out := Batch(dst[start:])
-	binary.BigEndian.PutUint32(out[lengthAt:], uint32(len(out)-LengthPrefix))
-	out.setCodec(codec)
-	out.SetCRC()
+	Batch(dst[start:]).finish(codec, b.Count())
 	return dst, nil
 }
 

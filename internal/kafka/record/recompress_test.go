@@ -12,7 +12,7 @@ import (
 // length and checksum change.
 func checkRecompressed(t *rapid.T, batch Batch, want []Record) {
 	to := rapid.SampledFrom(codecs).Draw(t, "to")
-	out, err := batch.Recompress([]byte("before"), to, MaxRecordsBytes, nil)
+	out, err := batch.Recompress([]byte("before"), to, MaxRecordsBytes, new([]byte))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestRecompressRefuses(t *testing.T) {
 		"no such codec":    {edit(true, func(b Batch) { b[attributesAt+1] = 6 }), ErrCodec},
 		"trailing records": {append(edit(true, func(Batch) {}), 0, 0, 0), ErrCorrupt},
 	} {
-		got, err := c.batch.Recompress([]byte("x"), CodecLZ4, 1<<16, nil)
+		got, err := c.batch.Recompress([]byte("x"), CodecLZ4, 1<<16, new([]byte))
 		if !errors.Is(err, c.want) || string(got) != "x" {
 			t.Errorf("%s: %d bytes, %v, want %v", name, len(got), err, c.want)
 		}

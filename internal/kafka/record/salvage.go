@@ -87,12 +87,11 @@ func Placeholder(from, to int64, leaderEpoch int32, timestamp int64) Batch {
 func (b Batch) WithoutTransaction(keepRecords bool) Batch {
 	b = slices.Clone(b)
 	b[attributesAt+1] &^= transactionalFlag
-	if !keepRecords {
-		b = b[:HeaderSize]
-		b[attributesAt+1] &^= codecMask
-		binary.BigEndian.PutUint32(b[lengthAt:], HeaderSize-LengthPrefix)
-		binary.BigEndian.PutUint32(b[countAt:], 0)
+	if keepRecords {
+		b.SetCRC()
+		return b
 	}
-	b.SetCRC()
+	b = b[:HeaderSize]
+	b.finish(CodecNone, 0)
 	return b
 }

@@ -1,9 +1,6 @@
 package record
 
-import (
-	"encoding/binary"
-	"slices"
-)
+import "slices"
 
 // Size returns the number of decompressed bytes that the iterator has not read yet.
 func (it *Iterator) Size() int { return len(it.rest) }
@@ -31,7 +28,7 @@ func (it *Iterator) Split(b Batch, from int64, size, keep int) (pieces []Batch, 
 	}
 	var (
 		records, scratch []byte // buffers for building the next piece
-		count            uint32
+		count            int32
 	)
 	cut := func() {
 		if scratch, err = Compress(scratch[:0], codec, records); err == nil {
@@ -73,11 +70,8 @@ func (it *Iterator) Split(b Batch, from int64, size, keep int) (pieces []Batch, 
 }
 
 // newPiece builds a batch from compressed records and another batch's header.
-func newPiece(of Batch, codec Codec, count uint32, compressed []byte) Batch {
+func newPiece(of Batch, codec Codec, count int32, compressed []byte) Batch {
 	b := slices.Concat(of[:HeaderSize], compressed)
-	b.setCodec(codec)
-	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-LengthPrefix))
-	binary.BigEndian.PutUint32(b[countAt:], count)
-	b.SetCRC()
+	b.finish(codec, count)
 	return b
 }

@@ -224,7 +224,7 @@ func TestValidationAndRecompression(t *testing.T) {
 				must(t, b.ValidateProduced())
 			}
 			var err error
-			converted, err = b.Recompress(converted, record.Codec(i%5), 2<<20, nil)
+			converted, err = b.Recompress(converted, record.Codec(i%5), 2<<20, new([]byte))
 			must(t, err)
 		}
 		if got := committed(converted); digest(got) != digest(l.records) {
