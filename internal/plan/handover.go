@@ -75,24 +75,14 @@ func (h *Handover) Append(dst []byte, timestamp int64) []byte {
 
 // AppendOrder appends the [Handover.Order] for a record with turn t and event time at. The encoding preserves order.
 func AppendOrder(dst []byte, t *Turn, at int64) []byte {
-	for _, n := range [...]int64{max(0, t.Time-at), int64(t.Rank), int64(t.Partition) - HandedOver, t.Offset} {
-		dst = AppendStep(dst, uint64(n))
-	}
-	return append(dst, t.Path...)
+	return appendTurnAt(dst, max(0, t.Time-at), t)
 }
 
 // HasHandover reports whether the last header is [HeaderHandover].
-func HasHandover(headers []Header) bool {
-	return len(headers) > 0 && headers[len(headers)-1].Key == HeaderHandover
-}
+func HasHandover(headers []Header) bool { return endsWith(headers, HeaderHandover) }
 
 // WithoutHandover returns the headers without a trailing [HeaderHandover].
-func WithoutHandover(headers []Header) []Header {
-	if !HasHandover(headers) {
-		return headers
-	}
-	return withoutLast(headers)
-}
+func WithoutHandover(headers []Header) []Header { return withoutLast(headers, HeaderHandover) }
 
 // HandoverOf returns a record's handover. ok is false if the header is missing, malformed or copied from a record with
 // a different timestamp. Any producer can write such a header, so none of these cases is an error.

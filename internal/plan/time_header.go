@@ -122,21 +122,19 @@ func WatermarkRecordOf(r *Record) (time int64, ok bool) {
 	return h.time, ok && h.kind == kindWatermark
 }
 
-// HasTimeHeader reports whether the last header is [HeaderTime].
-func HasTimeHeader(headers []Header) bool {
-	return len(headers) > 0 && headers[len(headers)-1].Key == HeaderTime
+// endsWith reports whether the last header has a key.
+func endsWith(headers []Header, key string) bool {
+	return len(headers) > 0 && headers[len(headers)-1].Key == key
 }
 
 // WithoutStamp returns the headers that a record had before it was written to a repartition topic.
-func WithoutStamp(headers []Header) []Header {
-	if !HasTimeHeader(headers) {
+func WithoutStamp(headers []Header) []Header { return withoutLast(headers, HeaderTime) }
+
+// withoutLast drops the last header if it has a key. Appending to the result won't overwrite the dropped header.
+func withoutLast(headers []Header, key string) []Header {
+	if !endsWith(headers, key) {
 		return headers
 	}
-	return withoutLast(headers)
-}
-
-// withoutLast drops the last header. Appending to the result won't overwrite the dropped header.
-func withoutLast(headers []Header) []Header {
 	last := len(headers) - 1
 	if last == 0 {
 		return nil
@@ -160,7 +158,7 @@ func appendTimeHeader(dst []byte, kind byte, time, partitionOrCount, offset int6
 
 // timeHeaderOf returns the value of a record's [HeaderTime], or nil.
 func timeHeaderOf(r *Record) []byte {
-	if !HasTimeHeader(r.Headers) {
+	if !endsWith(r.Headers, HeaderTime) {
 		return nil
 	}
 	return r.Headers[len(r.Headers)-1].Value

@@ -85,8 +85,11 @@ func AppendKey(path []byte, key string, partition int32) []byte {
 
 // AppendTurn appends t to a [Turn.Path]. t is a held record's original turn, so records that are released at the same
 // time keep their order.
-func AppendTurn(path []byte, t *Turn) []byte {
-	for _, n := range [...]int64{t.Time - NoTime, int64(t.Rank), int64(t.Partition) - HandedOver, t.Offset} {
+func AppendTurn(path []byte, t *Turn) []byte { return appendTurnAt(path, t.Time-NoTime, t) }
+
+// appendTurnAt appends t as steps, with a time that isn't negative in place of its own.
+func appendTurnAt(path []byte, time int64, t *Turn) []byte {
+	for _, n := range [...]int64{time, int64(t.Rank), int64(t.Partition) - HandedOver, t.Offset} {
 		path = AppendStep(path, uint64(n))
 	}
 	return append(path, t.Path...)
