@@ -67,7 +67,7 @@ func (o *jsonOutput) value(t *Type) {
 	case t.Kind == Boolean:
 		o.text = strconv.AppendBool(o.text, o.boolean())
 	case t.isFloat():
-		o.number(o.float(t), t.bits())
+		o.text.Float(o.float(t), t.bits())
 	case t.isBytes():
 		o.text = append(o.text, '"')
 		for _, b := range o.bytes(t) {
@@ -112,19 +112,6 @@ func (t *Type) needsWrapper(branch *Type, text []byte) bool {
 
 // nonFinite lists the floats that JSON numbers can't express, keyed by their Java spelling.
 var nonFinite = map[string]float64{"NaN": math.NaN(), "Infinity": math.Inf(1), "-Infinity": math.Inf(-1)}
-
-func (o *jsonOutput) number(f float64, bits int) {
-	switch {
-	case math.IsNaN(f):
-		o.text.Quote("NaN")
-	case math.IsInf(f, 1):
-		o.text.Quote("Infinity")
-	case math.IsInf(f, -1):
-		o.text.Quote("-Infinity")
-	default:
-		o.text = jsontext.AppendFloat(o.text, f, bits)
-	}
-}
 
 // token returns the first character of the type's usual JSON form, using '0' for any number and 't' for either
 // boolean.

@@ -8,6 +8,7 @@ import (
 	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
+	"math"
 	"math/big"
 	"reflect"
 	"time"
@@ -111,6 +112,20 @@ type JSONText []byte
 
 // Quote appends a string. It replaces invalid UTF-8.
 func (t *JSONText) Quote(s string) { *t, _ = jsontext.AppendQuote(*t, s) }
+
+// Float appends a float of 32 or 64 bits. The values that JSON numbers can't express become strings, in their Java spelling.
+func (t *JSONText) Float(f float64, bits int) {
+	switch {
+	case math.IsNaN(f):
+		t.Quote("NaN")
+	case math.IsInf(f, 1):
+		t.Quote("Infinity")
+	case math.IsInf(f, -1):
+		t.Quote("-Infinity")
+	default:
+		*t = jsontext.AppendFloat(*t, f, bits)
+	}
+}
 
 // Next begins an element of an array or an object.
 func (t *JSONText) Next() {

@@ -18,7 +18,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
-	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/leatlog/leat/internal/schema/exact"
 )
@@ -142,7 +141,6 @@ func (o *protoOutput) fields(m protoreflect.Message) {
 }
 
 func (o *protoOutput) value(f protoreflect.FieldDescriptor, v protoreflect.Value) {
-	var scalar proto.Message
 	switch x := v.Interface().(type) {
 	case protoreflect.Message:
 		o.message(x)
@@ -157,15 +155,11 @@ func (o *protoOutput) value(f protoreflect.FieldDescriptor, v protoreflect.Value
 	case []byte:
 		o.text.Quote(base64.StdEncoding.EncodeToString(x))
 	case float32:
-		scalar = wrapperspb.Float(x)
+		o.text.Float(float64(x), 32)
 	case float64:
-		scalar = wrapperspb.Double(x)
+		o.text.Float(x, 64)
 	default:
 		o.text = fmt.Append(o.text, x)
-	}
-	if scalar != nil {
-		text, _ := protojson.Marshal(scalar) // never fails for floats
-		o.text = append(o.text, text...)
 	}
 }
 
