@@ -53,16 +53,13 @@ type Move struct {
 	Bytes     int64   `json:"size_bytes"` // the size of one replica
 }
 
-// Copies returns the number of replicas that must be copied.
-func (m *Move) Copies() int {
-	n := 0
-	for _, id := range m.To {
-		if !slices.Contains(m.From, id) {
-			n++
-		}
-	}
-	return n
+// Added returns the brokers to which a replica must be copied.
+func (m *Move) Added() []int32 {
+	return slices.DeleteFunc(slices.Clone(m.To), func(id int32) bool { return slices.Contains(m.From, id) })
 }
+
+// Copies returns the number of replicas that must be copied.
+func (m *Move) Copies() int { return len(m.Added()) }
 
 // ShortageError reports that too few brokers are eligible to store a partition's replicas.
 type ShortageError struct {

@@ -87,7 +87,7 @@ func (c *Client) awaitTopics(ctx context.Context, names []string, partitions int
 			waiting = c.unfinishedOnSome(ctx, brokers, names, partitions)
 		}
 		if waiting == "" {
-			c.metadata.store(names, topics)
+			c.metadata.store(names, topics, nil)
 			return nil
 		}
 		if !c.sleep(ctx, backoff(try)/5) {
@@ -143,12 +143,8 @@ func (c *Client) DeleteTopicByID(ctx context.Context, t *Topic) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames = []string{t.Name} // only sent to brokers that are too old to accept an ID
 	req.Topics = []kmsg.DeleteTopicsRequestTopic{{TopicID: t.ID}}
-	resp, err := req.RequestWith(ctx, c.kgo)
-	if err == nil && len(resp.Topics) > 0 {
-		err = withMessage(codeError(resp.Topics[0].ErrorCode), textOf(resp.Topics[0].ErrorMessage))
-	}
-	if err != nil {
-		return fmt.Errorf("client: delete topic %q: %w", t.Name, c.closedOr(err))
+	if _, err := c.call(ctx, c.kgo, req); err != nil {
+		return fmt.Errorf("client: delete topic %q: %w", t.Name, err)
 	}
 	return nil
 }

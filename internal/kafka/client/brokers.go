@@ -13,9 +13,8 @@ import (
 // BrokerInfo is a broker of the cluster.
 type BrokerInfo struct {
 	ID int32
-	// Host and Port are the advertised address.
-	Host string
-	Port int32
+	// Address is the advertised HOST:PORT.
+	Address string
 	// Rack is "" if the broker has none.
 	Rack string
 	// Fenced brokers are registered, but down or not ready. Clusters before Kafka 4.0 do not list them.
@@ -28,10 +27,7 @@ type BrokerInfo struct {
 func (c *Client) Brokers(ctx context.Context) ([]BrokerInfo, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
-	resp, err := req.RequestWith(ctx, c.kgo)
-	if err == nil {
-		err = messageError(resp.ErrorCode, resp.ErrorMessage)
-	}
+	resp, err := c.call(ctx, c.kgo, req)
 	var brokers []BrokerInfo
 	if err != nil { // Kafka before 2.8 does not support the request
 		metadata, olderErr := Admin(c).BrokerMetadata(ctx)
@@ -39,11 +35,11 @@ func (c *Client) Brokers(ctx context.Context) ([]BrokerInfo, error) {
 			return nil, fmt.Errorf("client: list brokers: %w", c.closedOr(errors.Join(err, olderErr)))
 		}
 		for _, b := range metadata.Brokers {
-			brokers = append(brokers, BrokerInfo{ID: b.NodeID, Host: b.Host, Port: b.Port, Rack: textOf(b.Rack)})
+			brokers = append(brokers, BrokerInfo{ID: b.NodeID, Address: hostPort(b.Host, b.Port), Rack: textOf(b.Rack)})
 		}
 	} else {
 		for _, b := range resp.Brokers {
-			brokers = append(brokers, BrokerInfo{ID: b.NodeID, Host: b.Host, Port: b.Port, Rack: textOf(b.Rack), Fenced: b.IsFenced})
+			brokers = append(brokers, BrokerInfo{ID: b.NodeID, Address: hostPort(b.Host, b.Port), Rack: textOf(b.Rack), Fenced: b.IsFenced})
 		}
 	}
 	for i := range brokers {

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 
+	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/wake"
 )
@@ -67,14 +68,16 @@ func (p Partition) Compare(other Partition) int {
 	return cmp.Or(strings.Compare(p.Topic, other.Topic), cmp.Compare(p.Partition, other.Partition))
 }
 
-// byTopic groups partitions by topic, in sorted order.
-func byTopic(partitions iter.Seq[Partition]) kadm.TopicsList {
-	set := make(kadm.TopicsSet)
+// SetOf returns the partitions in the form that kadm takes, or nil if there are none.
+func SetOf(partitions iter.Seq[Partition]) (set kadm.TopicsSet) {
 	for p := range partitions {
 		set.Add(p.Topic, p.Partition)
 	}
-	return set.Sorted()
+	return set
 }
+
+// byTopic groups partitions by topic, in sorted order.
+func byTopic(partitions iter.Seq[Partition]) kadm.TopicsList { return SetOf(partitions).Sorted() }
 
 // String returns "topic-partition".
 func (p Partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Partition) }
@@ -141,8 +144,6 @@ func New(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("client: %w", err)
 	}
 	c.kgo = k
-	c.metadata.topics = make(map[string]*Topic)
-	c.metadata.addresses = make(map[int32]string)
 	if c.continuity != nil {
 		go c.continuity.run(checks)
 	}
@@ -220,6 +221,21 @@ func (c *Client) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, 
 	return resp, nil
 }
 
+// request is a kmsg request whose response has the type R.
+type request[R kmsg.Response] interface {
+	RequestWith(context.Context, kmsg.Requestor) (R, error)
+}
+
+// call sends a request once. If the response has an error code, call returns that error along with the response. A response
+// without a code of its own has that of its first item.
+func (c *Client) call[R kmsg.Response](ctx context.Context, to kmsg.Requestor, req request[R]) (R, error) {
+	resp, err := req.RequestWith(ctx, to)
+	if err != nil {
+		return resp, c.closedOr(err)
+	}
+	return resp, messageError(wire.Code(wire.ErrorOf(resp)), wire.MessageOf(resp))
+}
+
 // Broker returns a requestor that sends requests to one broker.
 func (c *Client) Broker(id int32) kmsg.Requestor { return kgoOf(c.kgo).Broker(int(id)) }
 
@@ -229,10 +245,7 @@ func (c *Client) closedOr(err error) error {
 	if err == nil {
 		return nil
 	}
-	if wake.IsClosed(c.closed) {
-		return ErrClosed
-	}
-	if errors.Is(err, kgo.ErrClientClosed) {
+	if wake.IsClosed(c.closed) || errors.Is(err, kgo.ErrClientClosed) {
 		return ErrClosed
 	}
 	return explain(err)

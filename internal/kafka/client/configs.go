@@ -43,15 +43,11 @@ func BrokersResource() Resource { return Resource{kmsg.ConfigResourceTypeBroker,
 
 // String returns a description for errors and logs.
 func (r Resource) String() string {
-	switch {
-	case r.kind == kmsg.ConfigResourceTypeTopic:
-		return fmt.Sprintf("topic %q", r.name)
-	case r.kind == kmsg.ConfigResourceTypeGroupConfig:
-		return fmt.Sprintf("group %q", r.name)
-	case r.name == "":
-		return "all brokers"
+	noun := configSources[r.ownSource()]
+	if r.kind == kmsg.ConfigResourceTypeBroker {
+		return strings.TrimSpace(noun + " " + r.name)
 	}
-	return "broker " + r.name
+	return fmt.Sprintf("%s %q", noun, r.name)
 }
 
 // ConfigEntry is one setting of a resource. The leat command prints it as JSON.
@@ -137,15 +133,11 @@ func configEntries(resource Resource, configs []kmsg.DescribeConfigsResponseReso
 
 // TopicConfigs returns topic settings, keyed by topic and then by setting name. If the topics were just created, call
 // [Client.ExpectTopics] first.
-func (c *Client) TopicConfigs(ctx context.Context, topics ...string) (all map[string]map[string]ConfigEntry, err error) {
+func (c *Client) TopicConfigs(ctx context.Context, topics ...string) (map[string]map[string]ConfigEntry, error) {
 	if len(topics) == 0 {
 		return nil, nil
 	}
-	err = c.patience().retry(ctx, func() error {
-		all, err = c.topicConfigsOnce(ctx, topics)
-		return err
-	})
-	return all, err
+	return c.patience().get(ctx, func() (map[string]map[string]ConfigEntry, error) { return c.topicConfigsOnce(ctx, topics) })
 }
 
 func (c *Client) topicConfigsOnce(ctx context.Context, topics []string) (map[string]map[string]ConfigEntry, error) {
@@ -183,13 +175,7 @@ func (c *Client) AlterConfigs(ctx context.Context, resource Resource, set map[st
 	if err := checkTopics(ctx, kmsg.ACLOperationAlterConfigs, resource.Topic()); err != nil {
 		return err
 	}
-	resp, err := resource.AlterRequest(set, remove...).RequestWith(ctx, c.kgo)
-	if err != nil {
-		err = known(c.closedOr(err))
-	} else if len(resp.Resources) > 0 {
-		err = messageError(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
-	}
-	if err != nil {
+	if _, err := c.call(ctx, c.kgo, resource.AlterRequest(set, remove...)); err != nil {
 		return fmt.Errorf("client: change the configuration of %s: %w", resource, err)
 	}
 	return nil

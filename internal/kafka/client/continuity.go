@@ -178,9 +178,8 @@ func (n *continuity) check(ctx context.Context, address string) error {
 func (n *continuity) pingSentinel(ctx context.Context) error {
 	conn := n.sentinel
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	req := kmsg.NewPtrMetadataRequest()
+	req := brokersRequest()
 	req.Version = 4
-	req.Topics = []kmsg.MetadataRequestTopic{}
 	return exchange(conn, req, kmsg.NewPtrMetadataResponse())
 }
 

@@ -202,11 +202,9 @@ func (w *EndWatch) collect(broker int32, resp *kmsg.FetchResponse, moved map[Par
 func (w *EndWatch) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	for id, b := range w.brokers {
-		if req := b.session.closing(); req != nil && b.session.epoch != openEpoch { // skip brokers whose last request failed, since they may hang
-			if _, err := b.connection.fetch(ctx, req); err != nil {
-				w.client.log.Debug().Err(err).Int32("broker", id).Msg("fetch: cannot close the session")
-			}
+	for _, b := range w.brokers {
+		if b.session.epoch != openEpoch { // skip brokers whose last request failed, since they may hang
+			b.connection.end(ctx, b.session)
 		}
 		b.connection.close()
 	}

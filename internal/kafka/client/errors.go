@@ -106,9 +106,9 @@ func staleMetadata(code int16) bool {
 	return false
 }
 
-// known wraps a Kafka error from kadm or kgo in the matching sentinel error from this package.
+// known wraps a Kafka error from kadm or kgo in the matching sentinel error from this package. An [ErrAccess] keeps its advice.
 func known(err error) error {
-	if k, ok := errors.AsType[*kerr.Error](err); ok {
+	if k, ok := errors.AsType[*kerr.Error](err); ok && !errors.Is(err, ErrAccess) {
 		return codeError(k.Code)
 	}
 	return err

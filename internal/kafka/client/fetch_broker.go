@@ -25,7 +25,7 @@ const (
 	shortestWait = 5 * time.Millisecond
 )
 
-// closeTimeout limits the request that closes a session. If that fails, the broker evicts the session when it needs the room.
+// closeTimeout limits the request that closes a session.
 const closeTimeout = 500 * time.Millisecond
 
 // smallestFetch is the minimum number of bytes to request, even if a partition's share of memory is smaller. It
@@ -103,12 +103,10 @@ func (b *brokerFetcher) run() {
 // still be waiting on the old one.
 func (b *brokerFetcher) close() {
 	b.connection.close()
-	if req := b.session.closing(); req != nil && b.tries == 0 {
+	if b.tries == 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 		defer cancel()
-		if _, err := b.connection.fetch(ctx, req); err != nil {
-			b.fetcher.client.log.Debug().Err(err).Int32("broker", b.id).Msg("fetch: cannot close the session")
-		}
+		b.connection.end(ctx, b.session)
 		b.connection.close()
 	}
 }

@@ -60,6 +60,19 @@ func (n *fetchConnection) requestor() (_ kmsg.Requestor, err error) {
 	return kgoOf(n.kgo).SeedBrokers()[0], nil
 }
 
+// end releases a session on the broker, if there is one. If that fails, the broker evicts the session when it needs the room.
+func (n *fetchConnection) end(ctx context.Context, s *fetchSession) {
+	if s.id == 0 {
+		return
+	}
+	req := kmsg.NewPtrFetchRequest()
+	req.SessionID = s.id
+	req.SessionEpoch = noEpoch
+	if _, err := n.fetch(ctx, req); err != nil {
+		n.client.log.Debug().Err(err).Int32("broker", n.broker).Msg("fetch: cannot close the session")
+	}
+}
+
 // close closes the connection. The next fetch opens another one.
 func (n *fetchConnection) close() {
 	if n.kgo != nil {

@@ -182,14 +182,3 @@ func (s *fetchSession) lastAnswer(p Partition) (*kmsg.FetchResponseTopicPartitio
 	}
 	return &kmsg.FetchResponseTopicPartition{HighWatermark: known.highWatermark, LastStableOffset: known.lastStable}, known.answered
 }
-
-// closing returns a request that releases the session on the broker, or nil if there is no session.
-func (s *fetchSession) closing() *kmsg.FetchRequest {
-	if s.id == 0 {
-		return nil
-	}
-	req := kmsg.NewPtrFetchRequest()
-	req.SessionID = s.id
-	req.SessionEpoch = noEpoch
-	return req
-}

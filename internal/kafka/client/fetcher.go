@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -145,21 +146,11 @@ type sighting struct {
 
 // NewFetcher returns a fetcher without partitions.
 func (c *Client) NewFetcher(cfg FetcherConfig) *Fetcher {
-	if cfg.MaxWait <= 0 {
-		cfg.MaxWait = 250 * time.Millisecond
-	}
-	if cfg.MaxBytes <= 0 {
-		cfg.MaxBytes = 16 << 20
-	}
-	if cfg.PartitionBytes <= 0 {
-		cfg.PartitionBytes = 1 << 20
-	}
-	if cfg.BufferBytes <= 0 {
-		cfg.BufferBytes = 2 << 20
-	}
-	if cfg.TotalBytes <= 0 {
-		cfg.TotalBytes = 64 << 20
-	}
+	cfg.MaxWait = cmp.Or(cfg.MaxWait, 250*time.Millisecond)
+	cfg.MaxBytes = cmp.Or(cfg.MaxBytes, 16<<20)
+	cfg.PartitionBytes = cmp.Or(cfg.PartitionBytes, 1<<20)
+	cfg.BufferBytes = cmp.Or(cfg.BufferBytes, 2<<20)
+	cfg.TotalBytes = cmp.Or(cfg.TotalBytes, 64<<20)
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Fetcher{
 		client: c, cfg: cfg, ctx: ctx, cancel: cancel,
@@ -381,9 +372,6 @@ func (p *Cursor) deliverLocked(d *Fetched) {
 
 // failLocked reports an error to the reader and stops reading the partition.
 func (p *Cursor) failLocked(err error) {
-	if p.removed {
-		return
-	}
 	p.deliverLocked(&Fetched{HighWatermark: -1, next: p.offset, Err: fmt.Errorf("client: fetch of %s at offset %d: %w", p.name, p.offset, err)})
 	p.removeLocked()
 }
@@ -456,7 +444,7 @@ func (f *Fetcher) setLeadersLocked(topics map[string]*Topic) {
 			fp.failLocked(ErrTopicRecreated)
 			continue
 		}
-		if !ok || int(p.Partition) >= len(t.Partitions) {
+		if !t.Has(p.Partition) {
 			if f.cfg.AwaitTopics {
 				continue
 			}

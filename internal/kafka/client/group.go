@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -93,12 +95,8 @@ type Group struct {
 // NewGroup returns a member that hasn't joined yet. A client supports only one member at a time, because a join
 // request blocks its connection until all members have joined.
 func (c *Client) NewGroup(cfg GroupConfig) *Group {
-	if cfg.SessionTimeout <= 0 {
-		cfg.SessionTimeout = 10 * time.Second
-	}
-	if cfg.RebalanceTimeout <= 0 {
-		cfg.RebalanceTimeout = time.Minute
-	}
+	cfg.SessionTimeout = cmp.Or(cfg.SessionTimeout, 10*time.Second)
+	cfg.RebalanceTimeout = cmp.Or(cfg.RebalanceTimeout, time.Minute)
 	g := &Group{client: c, cfg: cfg, rejoin: make(chan struct{}, 1), generation: -1}
 	g.changed = sync.NewCond(&g.mu)
 	return g
@@ -125,9 +123,7 @@ func (g *Group) Run(ctx context.Context) error {
 	err := g.run(ctx)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.ended == nil {
-		g.ended = err
-	}
+	g.ended = cmp.Or(g.ended, err)
 	g.changed.Broadcast()
 	return err
 }
@@ -165,10 +161,7 @@ func (g *Group) run(ctx context.Context) error {
 		}
 		try++
 		if !g.client.sleep(ctx, backoff(try)) {
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			return ErrClosed
+			return cmp.Or(ctx.Err(), ErrClosed)
 		}
 	}
 }
@@ -297,14 +290,8 @@ func (g *Group) join(ctx context.Context) (*kmsg.JoinGroupResponse, error) {
 		req.RebalanceTimeoutMillis = int32(g.cfg.RebalanceTimeout.Milliseconds())
 		req.ProtocolType = "consumer"
 		req.Protocols = append(req.Protocols, protocol)
-		g.mu.Lock()
-		req.MemberID = g.member
-		g.mu.Unlock()
-		resp, err := req.RequestWith(ctx, g.client.kgo)
-		if err != nil {
-			return nil, fmt.Errorf("join: %w", g.client.closedOr(err))
-		}
-		err = codeError(resp.ErrorCode)
+		req.MemberID = g.MemberID()
+		resp, err := g.client.call(ctx, g.client.kgo, req)
 		if errors.Is(err, kerr.MemberIDRequired) {
 			g.mu.Lock()
 			g.member = resp.MemberID
@@ -394,13 +381,12 @@ func (g *Group) lead(ctx context.Context, joined []kmsg.JoinGroupResponseMember)
 		ka := kmsg.NewConsumerMemberAssignment()
 		ka.Version = 1
 		ka.UserData = a.UserData
-		for topic, partitions := range a.Partitions {
+		for _, topic := range slices.Sorted(maps.Keys(a.Partitions)) {
 			t := kmsg.NewConsumerMemberAssignmentTopic()
 			t.Topic = topic
-			t.Partitions = slices.Sorted(slices.Values(partitions))
+			t.Partitions = slices.Sorted(slices.Values(a.Partitions[topic]))
 			ka.Topics = append(ka.Topics, t)
 		}
-		slices.SortFunc(ka.Topics, func(a, b kmsg.ConsumerMemberAssignmentTopic) int { return strings.Compare(a.Topic, b.Topic) })
 		sa := kmsg.NewSyncGroupRequestGroupAssignment()
 		sa.MemberID = a.Member
 		sa.MemberAssignment = ka.AppendTo(nil)

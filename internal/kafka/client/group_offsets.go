@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -80,11 +81,7 @@ func (g *Group) current(ctx context.Context) (member string, generation int32, e
 // awaitChange waits until the member has an assignment in the next generation, after the group has rejected a
 // commit. It returns false if there is no rebalance to wait for.
 func (g *Group) awaitChange(ctx context.Context, generation int32) bool {
-	stop := context.AfterFunc(ctx, func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.changed.Broadcast()
-	})
+	stop := broadcastAtEnd(ctx, g.changed)
 	defer stop()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -93,6 +90,15 @@ func (g *Group) awaitChange(ctx context.Context, generation int32) bool {
 		g.changed.Wait()
 	}
 	return waited || g.generation != generation
+}
+
+// broadcastAtEnd wakes the goroutines that wait for a condition when ctx ends, unless stop was called first.
+func broadcastAtEnd(ctx context.Context, condition *sync.Cond) (stop func() bool) {
+	return context.AfterFunc(ctx, func() {
+		condition.L.Lock()
+		defer condition.L.Unlock()
+		condition.Broadcast()
+	})
 }
 
 func (g *Group) commitOnce(ctx context.Context, member string, generation int32, offsets map[Partition]Offset) error {

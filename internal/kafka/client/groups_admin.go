@@ -144,40 +144,26 @@ func (c *Client) CommitOffsets(ctx context.Context, group string, offsets map[Pa
 
 // RemoveInstance removes a static member from a group before its session ends. The member need not exist.
 func (c *Client) RemoveInstance(ctx context.Context, group, instance, reason string) error {
-	if err := checkGroup(ctx, group); err != nil {
-		return err
-	}
-	removed, err := Admin(c).LeaveGroup(ctx, kadm.LeaveGroup(group).InstanceIDs(instance).Reason(reason))
-	if err == nil {
-		err = removed.Error()
-	}
-	if err == nil || errors.Is(err, kerr.UnknownMemberID) {
-		return nil
-	}
-	return fmt.Errorf("client: remove instance %q from group %q: %w", instance, group, c.closedOr(err))
+	_, err := c.remove(ctx, group, fmt.Sprintf("instance %q", instance), kmsg.LeaveGroupRequestMember{InstanceID: &instance, Reason: &reason})
+	return err
 }
 
 // RemoveMember removes a member from a group before its session ends, and reports whether it was a member.
 func (c *Client) RemoveMember(ctx context.Context, group, member, reason string) (removed bool, err error) {
+	return c.remove(ctx, group, fmt.Sprintf("member %q", member), kmsg.LeaveGroupRequestMember{MemberID: member, Reason: &reason})
+}
+
+// remove sends a LeaveGroup request for one member, which errors refer to by name.
+func (c *Client) remove(ctx context.Context, group, name string, m kmsg.LeaveGroupRequestMember) (removed bool, err error) {
 	if err := checkGroup(ctx, group); err != nil {
 		return false, err
 	}
-	req := kmsg.NewPtrLeaveGroupRequest()
-	req.Group = group
-	req.MemberID = member
-	m := kmsg.NewLeaveGroupRequestMember()
-	m.MemberID = member
-	m.Reason = &reason
-	req.Members = append(req.Members, m)
-	resp, err := req.RequestWith(ctx, c.kgo)
-	if err == nil {
-		err = codeError(resp.ErrorCode)
-	}
+	resp, err := c.call(ctx, c.kgo, &kmsg.LeaveGroupRequest{Group: group, MemberID: m.MemberID, Members: []kmsg.LeaveGroupRequestMember{m}})
 	if err == nil && len(resp.Members) > 0 {
 		err = codeError(resp.Members[0].ErrorCode)
 	}
 	if err != nil && !errors.Is(err, kerr.UnknownMemberID) {
-		return false, fmt.Errorf("client: remove member %q from group %q: %w", member, group, c.closedOr(err))
+		return false, fmt.Errorf("client: remove %s from group %q: %w", name, group, err)
 	}
 	return err == nil, nil
 }

@@ -153,7 +153,7 @@ func (c *Client) IsSilent(ctx context.Context, broker int32) bool {
 		if err != nil || i < 0 {
 			return true
 		}
-		address = hostPort(brokers[i].Host, brokers[i].Port)
+		address = brokers[i].Address
 	}
 	_, err := c.callAddress(ctx, address)
 	return err != nil && !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ECONNRESET)

@@ -59,12 +59,8 @@ type metadataCache struct {
 }
 
 // Topics returns metadata for the named topics, or for all topics if no names are given. Unknown topics are omitted.
-func (c *Client) Topics(ctx context.Context, names ...string) (topics map[string]*Topic, err error) {
-	err = c.patience().retry(ctx, func() error {
-		topics, err = c.sharedTopics(ctx, names)
-		return err
-	})
-	return topics, err
+func (c *Client) Topics(ctx context.Context, names ...string) (map[string]*Topic, error) {
+	return c.patience().get(ctx, func() (map[string]*Topic, error) { return c.sharedTopics(ctx, names) })
 }
 
 // FindTopics is like [Client.Topics], but an empty list means no topics instead of all. It then sends no request.
@@ -86,13 +82,11 @@ func (c *Client) Topic(ctx context.Context, name string) (*Topic, error) {
 
 // TopicNames returns the sorted names of all topics that the client may describe. Unlike [Client.Topics], it doesn't
 // cache their metadata.
-func (c *Client) TopicNames(ctx context.Context) (names []string, err error) {
-	err = c.patience().retry(ctx, func() error {
+func (c *Client) TopicNames(ctx context.Context) ([]string, error) {
+	return c.patience().get(ctx, func() ([]string, error) {
 		topics, _, err := metadataOf(ctx, c.kgo, false, nil)
-		names = slices.Sorted(maps.Keys(topics))
-		return c.closedOr(err)
+		return slices.Sorted(maps.Keys(topics)), c.closedOr(err)
 	})
-	return names, err
 }
 
 // PartitionRange returns a topic's partitions with the numbers [first, end).
@@ -119,19 +113,26 @@ func (c *Client) Partitions(ctx context.Context, names ...string) (all []Partiti
 }
 
 // ClusterID returns the cluster's ID, or "" if it has none.
-func (c *Client) ClusterID(ctx context.Context) (id string, err error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	if err = c.patience().retry(ctx, func() error {
-		resp, err := req.RequestWith(ctx, c.kgo)
-		if err == nil {
-			id = textOf(resp.ClusterID)
-		}
-		return c.closedOr(err)
-	}); err != nil {
+func (c *Client) ClusterID(ctx context.Context) (string, error) {
+	resp, err := c.patience().get(ctx, func() (*kmsg.MetadataResponse, error) { return brokersRequest().RequestWith(ctx, c) })
+	if err != nil {
 		return "", fmt.Errorf("client: look up the cluster ID: %w", err)
 	}
-	return id, nil
+	return textOf(resp.ClusterID), nil
+}
+
+// brokersRequest returns a Metadata request for no topics.
+func brokersRequest() *kmsg.MetadataRequest {
+	return &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}
+}
+
+// topicsRequest returns a Metadata request for the named topics, or for all topics if there are no names.
+func topicsRequest(names []string) *kmsg.MetadataRequest {
+	req := kmsg.NewPtrMetadataRequest()
+	for _, name := range names {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	return req
 }
 
 // autoCreatePoll is AutoCreateTopic's polling interval.
@@ -171,23 +172,14 @@ func (c *Client) topicsFrom(ctx context.Context, asked kmsg.Requestor, create bo
 	if name := c.metadata.outdated(topics); name != "" {
 		return nil, fmt.Errorf("client: metadata of topic %q: a broker still has the id of a deleted topic", name)
 	}
-	c.metadata.store(names, topics)
-	c.metadata.storeAddresses(brokers)
+	c.metadata.store(names, topics, brokers)
 	return topics, nil
 }
 
 // metadataOf requests the metadata of topics, and the addresses of the brokers.
 func metadataOf(ctx context.Context, asked kmsg.Requestor, create bool, names []string) (map[string]*Topic, map[int32]string, error) {
-	req := kmsg.NewPtrMetadataRequest()
+	req := topicsRequest(names)
 	req.AllowAutoTopicCreation = create
-	for _, name := range names {
-		t := kmsg.NewMetadataRequestTopic()
-		t.Topic = kmsg.StringPtr(name)
-		req.Topics = append(req.Topics, t)
-	}
-	if len(names) == 0 {
-		req.Topics = nil
-	}
 	resp, err := req.RequestWith(ctx, asked)
 	if err != nil {
 		return nil, nil, fmt.Errorf("client: metadata: %w", err)
@@ -237,13 +229,16 @@ func (m *metadataCache) outdated(topics map[string]*Topic) string {
 	return ""
 }
 
-func (m *metadataCache) store(asked []string, topics map[string]*Topic) {
+func (m *metadataCache) store(asked []string, topics map[string]*Topic, brokers map[int32]string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.ids == nil {
+		m.topics = make(map[string]*Topic)
+		m.addresses = make(map[int32]string)
 		m.ids = make(map[string][16]byte)
 		m.names = make(map[[16]byte]string)
 	}
+	maps.Copy(m.addresses, brokers)
 	for _, name := range asked {
 		delete(m.topics, name)
 	}
@@ -254,12 +249,6 @@ func (m *metadataCache) store(asked []string, topics map[string]*Topic) {
 			m.names[t.ID] = name
 		}
 	}
-}
-
-func (m *metadataCache) storeAddresses(brokers map[int32]string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	maps.Copy(m.addresses, brokers)
 }
 
 // address returns the last known HOST:PORT of a broker, or "".

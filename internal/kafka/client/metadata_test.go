@@ -11,7 +11,6 @@ import (
 // A broker with outdated metadata still returns a topic that was deleted and created again.
 func TestMetadataOfAFormerTopicIsOutdated(t *testing.T) {
 	var m metadataCache
-	m.topics = make(map[string]*Topic)
 	told := func(id byte) map[string]*Topic {
 		return map[string]*Topic{"t": {Name: "t", ID: [16]byte{id}}}
 	}
@@ -27,7 +26,7 @@ func TestMetadataOfAFormerTopicIsOutdated(t *testing.T) {
 			t.Errorf("id %d is outdated: %v", step.id, got)
 		}
 		if !step.outdated {
-			m.store([]string{"t"}, topics)
+			m.store([]string{"t"}, topics, nil)
 		}
 	}
 }

@@ -106,8 +106,5 @@ func (c *Client) listOffsetsOnce(ctx context.Context, to kmsg.Requestor, req *km
 // ListOffset looks up one partition's offset by timestamp. See [Client.ListOffsets].
 func (c *Client) ListOffset(ctx context.Context, p Partition, at int64) (int64, error) {
 	offsets, err := c.ListOffsets(ctx, []Partition{p}, at, false)
-	if err != nil {
-		return 0, err
-	}
-	return offsets[p], nil
+	return offsets[p], err
 }

@@ -87,6 +87,15 @@ func (p patience) retry(ctx context.Context, request func() error) error {
 	}
 }
 
+// get is like retry for a request with a result. It returns the result of the last attempt.
+func (p patience) get[T any](ctx context.Context, request func() (T, error)) (result T, err error) {
+	err = p.retry(ctx, func() error {
+		result, err = request()
+		return err
+	})
+	return result, err
+}
+
 // pause waits before the next retry. It returns an error if the context or the client ends.
 func (p *patience) pause(ctx context.Context, err error) error {
 	p.tries++

@@ -35,11 +35,7 @@ func (c *Client) Denied(ctx context.Context, operation kmsg.ACLOperation, names 
 	if len(names) == 0 {
 		return nil, nil
 	}
-	var topics []kmsg.MetadataResponseTopic
-	err = c.patience().retry(ctx, func() error {
-		topics, err = c.topicPermissions(ctx, names)
-		return err
-	})
+	topics, err := c.patience().get(ctx, func() ([]kmsg.MetadataResponseTopic, error) { return c.topicPermissions(ctx, names) })
 	for _, t := range topics {
 		// A cluster that does not report the operations sends a negative number. Otherwise it reports at least Describe.
 		lacksOperation := t.AuthorizedOperations > 0 && t.AuthorizedOperations&(1<<operation) == 0
@@ -66,10 +62,7 @@ func (c *Client) ACLs(ctx context.Context, f metadata.ACLFilter) (acls []metadat
 		ResourceType: f.ResourceType, ResourceName: f.ResourceName, ResourcePatternType: f.ResourcePatternType,
 		Principal: f.Principal, Host: f.Host, Operation: f.Operation, PermissionType: f.PermissionType,
 	}
-	resp, err := req.RequestWith(ctx, c)
-	if err == nil {
-		err = messageError(resp.ErrorCode, resp.ErrorMessage)
-	}
+	resp, err := c.call(ctx, c.kgo, &req)
 	if err != nil {
 		return nil, fmt.Errorf("client: list ACLs: %w", err)
 	}
@@ -87,11 +80,8 @@ func (c *Client) ACLs(ctx context.Context, f metadata.ACLFilter) (acls []metadat
 // topicPermissions returns the topics' metadata, including the client's authorized operations. Without names, it returns
 // all topics that the client may describe.
 func (c *Client) topicPermissions(ctx context.Context, names []string) ([]kmsg.MetadataResponseTopic, error) {
-	req := kmsg.NewPtrMetadataRequest()
+	req := topicsRequest(names)
 	req.IncludeTopicAuthorizedOperations = true
-	for _, name := range names {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
 	resp, err := req.RequestWith(ctx, c.kgo)
 	if err != nil {
 		return nil, fmt.Errorf("client: permissions for topics: %w", c.closedOr(err))
@@ -104,10 +94,9 @@ func (c *Client) topicPermissions(ctx context.Context, names []string) ([]kmsg.M
 func (c *Client) ClusterDenies(ctx context.Context, operation kmsg.ACLOperation) bool {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
-	resp, err := req.RequestWith(ctx, c.kgo)
+	resp, err := c.call(ctx, c.kgo, req)
 	// A cluster that does not report the operations sends a negative number.
-	return err == nil && resp.ErrorCode == 0 && resp.ClusterAuthorizedOperations >= 0 &&
-		resp.ClusterAuthorizedOperations&(1<<operation) == 0
+	return err == nil && resp.ClusterAuthorizedOperations >= 0 && resp.ClusterAuthorizedOperations&(1<<operation) == 0
 }
 
 // ClusterHidden reports whether the client lacks permission to describe the cluster. See [Client.ClusterDenies].

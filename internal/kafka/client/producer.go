@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -128,18 +129,10 @@ type producerBatch struct {
 
 // NewProducer returns a new producer. It waits until the cluster has assigned a producer ID.
 func (c *Client) NewProducer(ctx context.Context, cfg ProducerConfig) (*Producer, error) {
-	if cfg.BatchBytes <= 0 {
-		cfg.BatchBytes = 448 << 10
-	}
-	if cfg.BufferBytes <= 0 {
-		cfg.BufferBytes = 32 << 20
-	}
-	if cfg.DeliveryTimeout <= 0 {
-		cfg.DeliveryTimeout = 2 * time.Minute
-	}
-	if cfg.TransactionTimeout <= 0 {
-		cfg.TransactionTimeout = 10 * time.Second
-	}
+	cfg.BatchBytes = cmp.Or(cfg.BatchBytes, 448<<10)
+	cfg.BufferBytes = cmp.Or(cfg.BufferBytes, 32<<20)
+	cfg.DeliveryTimeout = cmp.Or(cfg.DeliveryTimeout, 2*time.Minute)
+	cfg.TransactionTimeout = cmp.Or(cfg.TransactionTimeout, 10*time.Second)
 	p := &Producer{
 		client: c, cfg: cfg, kgo: c.kgo,
 		topics: make(map[string]*ProducerTopic), queued: make(map[*producerPartition]struct{}),
@@ -172,17 +165,12 @@ func (p *Producer) initialise(ctx context.Context) error {
 		req.TransactionalID = kmsg.StringPtr(p.cfg.TransactionalID)
 		req.TransactionTimeoutMillis = int32(p.cfg.TransactionTimeout.Milliseconds())
 	}
-	if err := p.client.patience().retry(ctx, func() error {
-		resp, err := req.RequestWith(ctx, p.kgo)
-		if err == nil {
-			p.id = resp.ProducerID
-			p.epoch = resp.ProducerEpoch
-			err = codeError(resp.ErrorCode)
-		}
-		return p.client.closedOr(err)
-	}); err != nil {
+	resp, err := p.client.patience().get(ctx, func() (*kmsg.InitProducerIDResponse, error) { return p.client.call(ctx, p.kgo, req) })
+	if err != nil {
 		return fmt.Errorf("client: producer id: %w", err)
 	}
+	p.id = resp.ProducerID
+	p.epoch = resp.ProducerEpoch
 	return nil
 }
 
@@ -448,11 +436,7 @@ func (p *Producer) Flush(ctx context.Context) error {
 		return err
 	}
 	defer p.reportExpired(ctx)
-	stop := context.AfterFunc(ctx, func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.changed.Broadcast()
-	})
+	stop := broadcastAtEnd(ctx, p.changed)
 	defer stop()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -490,8 +474,6 @@ func (p *Producer) fail(err error) {
 }
 
 func (p *Producer) failLocked(err error) {
-	if p.err == nil {
-		p.err = err
-	}
+	p.err = cmp.Or(p.err, err)
 	p.changed.Broadcast()
 }

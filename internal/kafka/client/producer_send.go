@@ -33,8 +33,7 @@ func (p *Producer) dispatchLocked() {
 	for broker, partitions := range byBroker {
 		req := p.requestLocked(partitions)
 		p.inFlight[broker] = true
-		p.wait.Add(1)
-		go p.send(broker, req, partitions)
+		p.wait.Go(func() { p.send(broker, req, partitions) })
 	}
 }
 
@@ -76,7 +75,6 @@ func (p *Producer) requestLocked(partitions []*producerPartition) *kmsg.ProduceR
 }
 
 func (p *Producer) send(broker int32, req *kmsg.ProduceRequest, partitions []*producerPartition) {
-	defer p.wait.Done()
 	if p.version == 1 {
 		if err := p.addPartitions(partitions); err != nil {
 			p.fail(err)
@@ -257,7 +255,7 @@ func (p *Producer) setLeadersLocked(topics map[string]*Topic) {
 		if pp.leader >= 0 || pp.sent {
 			continue
 		}
-		if t, ok := topics[pp.topic.name]; ok && int(pp.partition) < len(t.Partitions) && t.Partitions[pp.partition].Leader >= 0 {
+		if t := topics[pp.topic.name]; t.Has(pp.partition) && t.Partitions[pp.partition].Leader >= 0 {
 			pp.id = t.ID
 			pp.leader = t.Partitions[pp.partition].Leader
 			continue

@@ -99,11 +99,7 @@ func (p *Producer) sendOffsetsOnce(ctx context.Context, by committer, offsets ma
 		add.ProducerID = id
 		add.ProducerEpoch = epoch
 		add.Group = by.group
-		resp, err := add.RequestWith(ctx, p.kgo)
-		if err != nil {
-			return p.client.closedOr(err)
-		}
-		if err := codeError(resp.ErrorCode); err != nil {
+		if _, err := p.client.call(ctx, p.kgo, add); err != nil {
 			return err
 		}
 		p.mu.Lock()
@@ -172,13 +168,8 @@ func (p *Producer) EndTransaction(ctx context.Context, commit bool) error {
 	req.ProducerID = id
 	req.ProducerEpoch = epoch
 	req.Commit = commit
-	var resp *kmsg.EndTxnResponse
-	if err := p.client.endlessPatience().retry(ctx, func() (err error) {
-		if resp, err = req.RequestWith(ctx, p.kgo); err != nil {
-			return p.client.closedOr(err)
-		}
-		return codeError(resp.ErrorCode)
-	}); err != nil {
+	resp, err := p.client.endlessPatience().get(ctx, func() (*kmsg.EndTxnResponse, error) { return p.client.call(ctx, p.kgo, req) })
+	if err != nil {
 		return p.broken(fmt.Errorf("%w: end of the transaction: %w", ErrProducerFailed, err))
 	}
 	p.ended(resp)
@@ -216,10 +207,10 @@ func (p *Producer) broken(err error) error {
 // addPartitions adds partitions to the transaction, which protocol version 1 requires before writing to them.
 func (p *Producer) addPartitions(partitions []*producerPartition) error {
 	p.mu.Lock()
-	var missing []*producerPartition
+	missing := map[Partition]*producerPartition{}
 	for _, pp := range partitions {
 		if pp.sent && !pp.added {
-			missing = append(missing, pp)
+			missing[Partition{pp.topic.name, pp.partition}] = pp
 		}
 	}
 	id := p.id
@@ -232,13 +223,7 @@ func (p *Producer) addPartitions(partitions []*producerPartition) error {
 	req.TransactionalID = p.cfg.TransactionalID
 	req.ProducerID = id
 	req.ProducerEpoch = epoch
-	for _, topic := range byTopic(func(yield func(Partition) bool) {
-		for _, pp := range missing {
-			if !yield(Partition{pp.topic.name, pp.partition}) {
-				return
-			}
-		}
-	}) {
+	for _, topic := range byTopic(maps.Keys(missing)) {
 		t := kmsg.NewAddPartitionsToTxnRequestTopic()
 		t.Topic = topic.Topic
 		t.Partitions = topic.Partitions
@@ -256,11 +241,8 @@ func (p *Producer) addPartitions(partitions []*producerPartition) error {
 }
 
 func (p *Producer) addOnce(req *kmsg.AddPartitionsToTxnRequest) error {
-	resp, err := req.RequestWith(p.ctx, p.kgo)
+	resp, err := p.client.call(p.ctx, p.kgo, req)
 	if err != nil {
-		return p.client.closedOr(err)
-	}
-	if err := codeError(resp.ErrorCode); err != nil {
 		return err
 	}
 	for i := range resp.Topics {

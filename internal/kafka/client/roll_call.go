@@ -156,9 +156,7 @@ func (c *Client) callAddress(ctx context.Context, address string) ([]kmsg.Metada
 }
 
 func listBrokers(ctx context.Context, broker kmsg.Requestor) ([]kmsg.MetadataResponseBroker, error) {
-	request := kmsg.NewPtrMetadataRequest()
-	request.Topics = []kmsg.MetadataRequestTopic{}
-	response, err := request.RequestWith(ctx, broker)
+	response, err := brokersRequest().RequestWith(ctx, broker)
 	if err != nil {
 		return nil, err
 	}

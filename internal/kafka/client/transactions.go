@@ -4,28 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
-// transactionFeature is the cluster feature that selects the transaction protocol version (KIP-890, KIP-1022).
-const transactionFeature = "transaction.version"
-
-// The API keys that differ between the two transaction protocols, and the highest request versions that still use
-// protocol version 1 (KIP-890).
-const (
-	produceKey         = 0
-	addPartitionsKey   = 24
-	endTransactionKey  = 26
-	transactionOffsets = 28
-
-	produceBeforeV2 = 11
-	endBeforeV2     = 4
-	offsetsBeforeV2 = 4
-)
+// lastBeforeV2 lists the APIs that differ between the two transaction protocols, with the highest request versions that still
+// use protocol version 1 (KIP-890).
+var lastBeforeV2 = map[kmsg.Key]int16{kmsg.Produce: 11, kmsg.EndTxn: 4, kmsg.TxnOffsetCommit: 4}
 
 // TransactionVersion returns the cluster's transaction protocol version, 1 or 2. With version 2, brokers add
 // partitions to transactions implicitly and bump the producer epoch after every transaction (KIP-890). It returns
@@ -34,32 +25,25 @@ func (c *Client) TransactionVersion(ctx context.Context) (int16, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName = "leat"
 	req.ClientSoftwareVersion = "1"
-	var resp *kmsg.ApiVersionsResponse
-	if err := c.patience().retry(ctx, func() (err error) {
-		if resp, err = req.RequestWith(ctx, c.kgo); err == nil {
-			err = codeError(resp.ErrorCode)
-		}
-		return c.closedOr(err)
-	}); err != nil {
+	resp, err := c.patience().get(ctx, func() (*kmsg.ApiVersionsResponse, error) { return c.call(ctx, c.kgo, req) })
+	if err != nil {
 		return 0, fmt.Errorf("client: api versions: %w", err)
 	}
-	served := make(map[int16]int16, len(resp.ApiKeys))
-	for _, k := range resp.ApiKeys {
-		served[k.ApiKey] = k.MaxVersion
-	}
-	for _, key := range []int16{endTransactionKey, transactionOffsets} {
-		if _, ok := served[key]; !ok {
+	served := kversion.FromApiVersionsResponse(resp)
+	hasV2 := slices.ContainsFunc(resp.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool {
+		return f.Name == metadata.TransactionFeature && f.MaxVersionLevel >= 2
+	})
+	for key, last := range lastBeforeV2 {
+		highest, isServed := served.LookupMaxKeyVersion(key.Int16())
+		if !isServed {
 			return 0, ErrNoTransactions
 		}
+		hasV2 = hasV2 && highest > last
 	}
-	if served[produceKey] > produceBeforeV2 && served[endTransactionKey] > endBeforeV2 && served[transactionOffsets] > offsetsBeforeV2 {
-		for _, f := range resp.FinalizedFeatures {
-			if f.Name == transactionFeature && f.MaxVersionLevel >= 2 {
-				return 2, nil
-			}
-		}
+	if hasV2 {
+		return 2, nil
 	}
-	if _, ok := served[addPartitionsKey]; !ok {
+	if !served.HasKey(kmsg.AddPartitionsToTxn.Int16()) {
 		return 0, ErrNoTransactions
 	}
 	return 1, nil
@@ -82,9 +66,9 @@ func (c *Client) transactional(ctx context.Context) (kgoClient, int16, error) {
 		return c.first, version, nil
 	}
 	versions := kversion.Tip()
-	versions.SetMaxKeyVersion(produceKey, produceBeforeV2)
-	versions.SetMaxKeyVersion(endTransactionKey, endBeforeV2)
-	versions.SetMaxKeyVersion(transactionOffsets, offsetsBeforeV2)
+	for key, last := range lastBeforeV2 {
+		versions.SetMaxKeyVersion(key.Int16(), last)
+	}
 	k, err := kgo.NewClient(append(kgoOptions(c), kgo.MaxVersions(versions))...)
 	if err != nil {
 		return nil, 0, fmt.Errorf("client: %w", err)

@@ -57,7 +57,7 @@ func TestBrokerViews(t *testing.T) {
 	}
 	broken := kadm.DescribedLogDir{Broker: 2, Dir: "x", TotalBytes: -1, UsableBytes: -1, Err: errors.New("broken")}
 	views := inspect.Brokers(
-		[]client.BrokerInfo{{ID: 1, Host: "a", Port: 1}, {ID: 2, Host: "::1", Port: 2}, {ID: 3, Fenced: true}},
+		[]client.BrokerInfo{{ID: 1, Address: "a:1"}, {ID: 2, Address: "[::1]:2"}, {ID: 3, Address: "c:3", Fenced: true}},
 		map[string]*client.Topic{"t": {Partitions: []client.PartitionState{{Leader: 1, Replicas: []int32{1, 2, 9}}, {Leader: -1, Replicas: []int32{3}}}}},
 		[]kadm.DescribedLogDir{
 			{Broker: 1, Dir: "x", TotalBytes: 100, UsableBytes: 10, Topics: data(3, 4)},
@@ -69,7 +69,7 @@ func TestBrokerViews(t *testing.T) {
 		data, free, _ := v.Sizes()
 		got = append(got, strings.Join([]string{sizeText(data), sizeText(free), v.Address, v.State}, "|"))
 	}
-	if want := []string{"8 B|15 B|a:1|up, cordoned", "||[::1]:2|up, disk failed", "||:0|down"}; !slices.Equal(got, want) {
+	if want := []string{"8 B|15 B|a:1|up, cordoned", "||[::1]:2|up, disk failed", "||c:3|down"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if views[0].Partitions != 1 || views[0].Leads != 1 || views[1].Leads != 0 || views[2].Partitions != 1 {

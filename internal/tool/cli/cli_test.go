@@ -208,7 +208,7 @@ func TestFormats(t *testing.T) {
 			t.Errorf("%q is taken", wrong)
 		}
 	}
-	line, err := inspect.AppendJSON(nil, "t", 0, &plan.Record{Key: []byte{0xff}, Value: []byte("ü")})
+	line, err := inspect.AppendJSON(nil, "t", 0, &plan.Record{Key: []byte{0xff}, Value: []byte("ü")}, nil, nil)
 	if err != nil || !strings.Contains(string(line), `"key_base64":"/w=="`) || !strings.Contains(string(line), `"value":"ü"`) {
 		t.Errorf("json %s, %v", line, err)
 	}

@@ -190,7 +190,7 @@ func (c *consumer) setLine(partition int32, r *plan.Record) error {
 		return err
 	}
 	if c.flags.JSON {
-		c.line, err = inspect.AppendDecodedJSON(c.line[:0], c.topic, partition, r, key, value)
+		c.line, err = inspect.AppendJSON(c.line[:0], c.topic, partition, r, key, value)
 		return err
 	}
 	shown := *r

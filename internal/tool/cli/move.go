@@ -273,10 +273,7 @@ func (m *mover) finish(ctx context.Context, moves []balance.Move, progress *move
 		m.report(ctx, p, pending, progress)
 	}
 	m.made = append(m.made, moves...)
-	moved := kadm.TopicsSet{}
-	for _, move := range moves {
-		moved.Add(move.Topic, move.Partition)
-	}
+	moved := client.SetOf(slices.Values(partitionsOf(moves)))
 	if _, err := client.Admin(m.s.Client).ElectLeaders(ctx, kadm.ElectPreferredReplica, moved); err != nil {
 		return fmt.Errorf("elect leaders: %w", err)
 	}
@@ -305,8 +302,7 @@ func (p *placement) isComplete(m balance.Move, settled bool) bool {
 	if p.isMoving(m) || !slices.Equal(state.Replicas, m.To) {
 		return false
 	}
-	added := inspect.Except(m.To, m.From)
-	return settled || len(inspect.Except(added, state.ISR)) == 0
+	return settled || len(inspect.Except(m.Added(), state.ISR)) == 0
 }
 
 // moveProgress tracks how much of a plan has been carried out.
@@ -344,11 +340,14 @@ func logDirsOf(ctx context.Context, s *command.Session, moves []balance.Move) []
 	if len(moves) == 0 {
 		return nil
 	}
-	var partitions []client.Partition
+	return inspect.LogDirs(ctx, s.Client, partitionsOf(moves))
+}
+
+func partitionsOf(moves []balance.Move) (partitions []client.Partition) {
 	for _, m := range moves {
 		partitions = append(partitions, partitionOf(m))
 	}
-	return inspect.LogDirs(ctx, s.Client, partitions)
+	return partitions
 }
 
 // checkThrottle fails if the cluster would ignore a throttle. It sends a request without any moves to find out.

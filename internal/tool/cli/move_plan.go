@@ -72,7 +72,7 @@ func (p *placement) isMoving(m balance.Move) bool {
 // state returns the state of a move's partition, or false if its topic was deleted.
 func (p *placement) state(m balance.Move) (client.PartitionState, bool) {
 	t := p.topics[m.Topic]
-	if t == nil || int(m.Partition) >= len(t.Partitions) {
+	if !t.Has(m.Partition) {
 		return client.PartitionState{}, false
 	}
 	return t.Partitions[m.Partition], true
@@ -96,7 +96,7 @@ func (p *placement) obstacle(m balance.Move) string {
 	if exists && state.Leader < 0 {
 		return "the partition has no leader"
 	}
-	for _, id := range inspect.Except(m.To, m.From) {
+	for _, id := range m.Added() {
 		if !p.isUp(id) {
 			return fmt.Sprintf("broker %d is down", id)
 		}
@@ -113,7 +113,7 @@ func (p *placement) obstacle(m balance.Move) string {
 
 // copied returns how many of a move's bytes have reached the new replicas.
 func (p *placement) copied(m balance.Move) int64 {
-	return inspect.CopiedBytes(p.dirs, partitionOf(m), inspect.Except(m.To, m.From), m.Bytes)
+	return inspect.CopiedBytes(p.dirs, partitionOf(m), m.Added(), m.Bytes)
 }
 
 // unlimitedRoom is the free space assumed for a broker that doesn't report its disk usage.

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"io"
 	"sync"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -36,11 +37,9 @@ func lastRecords(ctx context.Context, cl *client.Client, n int64, starts, ends m
 // nextStep is the minimum number of offsets that firstOfLast scans in its second step, roughly one fetch's worth.
 const nextStep = 1000
 
-// errFound stops reading when the offset is found.
-var errFound = errors.New("found")
-
 // firstOfLast returns the offset at which the last n records between start and end begin, or start if there are fewer
-// than n. The read function must report the offset of every record in the range it is given.
+// than n. The read function must report the offset of every record in the range it is given, and stop
+// without an error when its callback returns io.EOF.
 //
 // The answer isn't simply end-n, because transaction markers, aborted records and compacted records also take up
 // offsets. firstOfLast therefore counts records, reading backward from the end in growing steps. If there are no
@@ -65,15 +64,12 @@ func firstOfLast(n, start, end int64, read func(from, to int64, each func(offset
 		err := read(from, to, func(offset int64) error {
 			if extra == 0 {
 				from = offset
-				return errFound
+				return io.EOF
 			}
 			extra--
 			return nil
 		})
-		if err != nil && !errors.Is(err, errFound) {
-			return 0, err
-		}
-		return from, nil
+		return from, err
 	}
 	return start, nil
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -119,7 +120,9 @@ func TestLastRecordsWithGaps(t *testing.T) {
 			lowest = min(lowest, from)
 			for _, offset := range records {
 				if offset >= from && offset < to {
-					if err := each(offset); err != nil {
+					if err := each(offset); err == io.EOF {
+						return nil
+					} else if err != nil {
 						return err
 					}
 				}

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 )
@@ -34,18 +34,16 @@ func topicCreate(c *command.Connection) *cobra.Command {
 			}
 			return c.Run(cmd, func(ctx context.Context, s *command.Session) error {
 				var topics []client.NewTopic
+				factors := map[string]int{}
 				for _, name := range names {
 					t.Name = name
 					topics = append(topics, t)
+					factors[name] = int(t.Replication)
 				}
 				if err := s.CreateTopics(ctx, topics...); err != nil {
 					return err
 				}
 				if t.Replication > 0 {
-					factors := map[string]int{}
-					for _, name := range names {
-						factors[name] = int(t.Replication)
-					}
 					defer warnAboutFewReplicas(ctx, s, factors)
 				}
 				return s.ReportEach("created", "topic", names)
@@ -84,7 +82,7 @@ type partitionJSON struct {
 func topicView(t *client.Topic, sizes map[client.Partition]int64) topicJSON {
 	v := topicJSON{Name: t.Name, Internal: t.Internal, Partitions: []partitionJSON{}}
 	if t.ID != [16]byte{} {
-		v.ID = base64.RawURLEncoding.EncodeToString(t.ID[:])
+		v.ID = metadata.UUID(t.ID).String()
 	}
 	for i, p := range t.Partitions {
 		partition := partitionJSON{Partition: int32(i), Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR}

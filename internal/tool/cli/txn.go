@@ -195,11 +195,7 @@ type producerJSON struct {
 
 // readProducers asks the partitions' leaders for their active producers.
 func readProducers(ctx context.Context, s *command.Session, partitions []client.Partition) ([]producerJSON, error) {
-	var wanted kadm.TopicsSet
-	for _, p := range partitions {
-		wanted.Add(p.Topic, p.Partition)
-	}
-	described, err := client.Admin(s.Client).DescribeProducers(ctx, wanted)
+	described, err := client.Admin(s.Client).DescribeProducers(ctx, client.SetOf(slices.Values(partitions)))
 	views := []producerJSON{}
 	for _, p := range described.SortedPartitions() {
 		if p.Err != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
 )
 
@@ -111,23 +112,23 @@ func decodeWrapped(name, inner string, b []byte, limit int) (v Value, ok bool) {
 	case name == "windowed" && n >= 8 && int64At(b[n-8:]) == -1, name == "session" && n >= 16 && int64At(b[n-16:]) == -1:
 		return Value{Format: "string", Note: "the operator's own row, not a window"}, true
 	case name == "windowed" && n >= 8:
-		b, note = b[:n-8], "window from "+exactTimeText(int64At(b[n-8:]))
+		b, note = b[:n-8], "window from "+plan.TimeText(int64At(b[n-8:]))
 		if i := strings.LastIndexByte(inner, ','); i >= 0 {
 			if size, err := time.ParseDuration(inner[i+1:]); err == nil {
 				inner, note = inner[:i], note+" for "+size.String()
 			}
 		}
 	case name == "session" && n >= 16:
-		b, note = b[:n-16], "session from "+exactTimeText(int64At(b[n-8:]))+" to "+exactTimeText(int64At(b[n-16:]))
+		b, note = b[:n-16], "session from "+plan.TimeText(int64At(b[n-8:]))+" to "+plan.TimeText(int64At(b[n-16:]))
 	case name == "row" && n >= statekey.TimestampSize && int64At(b) >= 0 && int64At(b) < year2100:
-		b, note = b[statekey.TimestampSize:], "as of "+exactTimeText(int64At(b))
+		b, note = b[statekey.TimestampSize:], "as of "+plan.TimeText(int64At(b))
 	case name == "versioned":
 		key, from, ok := statekey.SplitVersionKey([]byte{}, b)
 		if !ok {
 			return v, false
 		}
 		b = key
-		note = "version from " + exactTimeText(from)
+		note = "version from " + plan.TimeText(from)
 	case name == "version" && n == 1 && b[0] == statekey.RemovedVersion:
 		b, note = nil, "removed"
 	case name == "version" && n >= 1 && b[0] == statekey.ValueVersion:
@@ -175,5 +176,3 @@ func isText(b []byte) bool {
 }
 
 func int64At(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
-
-func exactTimeText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano) }

@@ -2,9 +2,7 @@ package inspect
 
 import (
 	"context"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -50,7 +48,7 @@ func Brokers(brokers []client.BrokerInfo, topics map[string]*client.Topic, dirs 
 	views := []*Broker{}
 	byID := make(map[int32]*Broker)
 	for _, b := range brokers {
-		v := &Broker{ID: b.ID, Address: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), Rack: b.Rack, State: "up", Directories: []LogDir{}}
+		v := &Broker{ID: b.ID, Address: b.Address, Rack: b.Rack, State: "up", Directories: []LogDir{}}
 		if b.Fenced {
 			v.State = stateDown
 		} else if b.Absent {
@@ -139,11 +137,7 @@ const sizesTimeout = 3 * time.Second
 func LogDirs(ctx context.Context, c *client.Client, partitions []client.Partition) []kadm.DescribedLogDir {
 	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
 	defer cancel()
-	var wanted kadm.TopicsSet
-	for _, p := range partitions {
-		wanted.Add(p.Topic, p.Partition)
-	}
-	dirs, _ := client.Admin(c).DescribeAllLogDirs(ctx, wanted) // sizes are optional
+	dirs, _ := client.Admin(c).DescribeAllLogDirs(ctx, client.SetOf(slices.Values(partitions))) // sizes are optional
 	return dirs.Sorted()
 }
 

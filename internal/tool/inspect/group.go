@@ -66,23 +66,19 @@ func groupOffsets(ctx context.Context, c *client.Client, group string, reader ma
 		return nil, err
 	}
 	all := maps.Clone(reader)
-	topics := make(map[string]bool)
 	for p := range committed {
 		all[p] = reader[p]
-	}
-	for p := range all {
-		topics[p.Topic] = true
 	}
 	if len(all) == 0 {
 		return rows, nil
 	}
-	exist, err := c.Topics(ctx, slices.Sorted(maps.Keys(topics))...)
+	exist, err := c.Topics(ctx, client.SetOf(maps.Keys(all)).Sorted().Topics()...)
 	if err != nil {
 		return nil, err
 	}
 	var there []client.Partition // partitions that still exist and have a reachable leader
 	for p := range all {
-		if t, ok := exist[p.Topic]; ok && int(p.Partition) < len(t.Partitions) && c.Reachable(t.Partitions[p.Partition].Leader) {
+		if t := exist[p.Topic]; t.Has(p.Partition) && c.Reachable(t.Partitions[p.Partition].Leader) {
 			there = append(there, p)
 		}
 	}

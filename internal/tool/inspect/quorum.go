@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"time"
@@ -72,7 +71,7 @@ func DescribeQuorum(ctx context.Context, c *client.Client) (*Quorum, error) {
 		return max(0, time.Now().UnixMilli()-at)
 	}
 	add := func(role string, r kmsg.DescribeQuorumResponseTopicPartitionReplicaState) {
-		m := QuorumMember{r.ReplicaID, base64.RawURLEncoding.EncodeToString(r.ReplicaDirectoryID[:]), role, r.LogEndOffset, -1,
+		m := QuorumMember{r.ReplicaID, metadata.UUID(r.ReplicaDirectoryID).String(), role, r.LogEndOffset, -1,
 			since(r.LastFetchTimestamp), since(r.LastCaughtUpTimestamp), r.ReplicaDirectoryID}
 		if end >= 0 && m.End >= 0 {
 			m.Lag = max(0, end-m.End)

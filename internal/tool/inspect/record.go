@@ -34,13 +34,8 @@ type Header struct {
 	Base64 []byte  `json:"value_base64,omitempty"`
 }
 
-// AppendJSON appends a [Record] as one line.
-func AppendJSON(dst []byte, topic string, partition int32, r *plan.Record) ([]byte, error) {
-	return AppendDecodedJSON(dst, topic, partition, r, nil, nil)
-}
-
-// AppendDecodedJSON appends a [Record] as one line, including the decoded key and value. Either may be nil.
-func AppendDecodedJSON(dst []byte, topic string, partition int32, r *plan.Record, key, value []byte) ([]byte, error) {
+// AppendJSON appends a [Record] as one line, including the decoded key and value. Either may be nil.
+func AppendJSON(dst []byte, topic string, partition int32, r *plan.Record, key, value []byte) ([]byte, error) {
 	v := Record{Topic: topic, Partition: partition, Offset: r.Offset, Timestamp: r.Timestamp, DecodedKey: key, DecodedValue: value}
 	v.Key, v.KeyBase64 = textOrBytes(r.Key)
 	v.Value, v.ValueBase64 = textOrBytes(r.Value)

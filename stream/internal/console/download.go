@@ -48,7 +48,7 @@ type recordFile struct {
 }
 
 func (f *recordFile) add(partition int32, r *record.Record) {
-	f.lines, _ = inspect.AppendJSON(f.lines, f.topic.Name, partition, r) // encoding these types can't fail
+	f.lines, _ = inspect.AppendJSON(f.lines, f.topic.Name, partition, r, nil, nil) // encoding these types can't fail
 }
 
 // flush sends the buffered lines once they have reached the given size in bytes.
