@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -39,11 +38,10 @@ func TestLookupWaitsForTheProducersOfASilentLeader(t *testing.T) {
 	leader := must(c.client.Topics(t.Context(), customers.Name))(t)[customers.Name].Partitions[0].Leader
 	var failing *brokertest.Broker
 	for _, b := range must(c.client.Brokers(t.Context()))(t) {
-		address := net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 		if b.ID == leader {
-			failing = nodes.Node(slices.Index(nodes.Addrs(), address))
+			failing = nodes.Node(slices.Index(nodes.Addrs(), b.Address))
 		} else {
-			c = clusterAt(t, address)
+			c = clusterAt(t, b.Address)
 		}
 	}
 	silentAddress := failing.Addr()
