@@ -113,23 +113,18 @@ func (l *Log) remakeAborted(s *segment) error {
 	if err := l.restoreProducers(s, s.base); err != nil {
 		return err
 	}
-	f, err := s.file.acquire()
-	if err != nil {
-		return err
-	}
-	defer s.file.release()
 	s.aborted = nil
-	position, bad, err := scan(f, 0, s.size.Load(), func(b record.Batch, _ int64) error {
+	err := l.scanSegment(s, func(b record.Batch, _ int64) error {
 		done, ended, err := l.replayProducer(b)
 		if ended && done.aborted {
 			s.noteAborted(done, l.producers.stableAfter(done))
 		}
 		return err
 	})
-	if err == nil && bad != nil {
-		return l.damaged(s, position, s.base, bad)
+	if err != nil {
+		return err
 	}
-	return errors.Join(err, vfs.WriteFile(&l.fs, l.path(segmentName(s.base, abortedSuffix)), encodeAborted(s.aborted), true))
+	return vfs.WriteFile(&l.fs, l.path(segmentName(s.base, abortedSuffix)), encodeAborted(s.aborted), true)
 }
 
 // truncateAborted forgets the aborted transactions whose markers are at or after end.

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -10,63 +11,21 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// readBatches validates each batch in a segment whose base offset is below end, and passes it to visit. It stops if
-// visit returns false. The batch is valid only during the call. A DamageError doesn't fence the log here, because the
-// cause may just be a concurrent truncation.
-func (c *Cleaner) readBatches(l *Log, s *segment, end int64, visit func(record.Batch) (bool, error)) error {
+// readBatches validates each batch in a segment and passes it to visit, which can return errDone to stop. The batch is
+// valid only during the call. A DamageError doesn't fence the log here, because the cause may just be a concurrent
+// truncation.
+func (c *Cleaner) readBatches(l *Log, s *segment, visit func(b record.Batch, position int64) error) error {
 	f, err := l.acquireCurrent(s)
 	if err != nil {
 		return err
 	}
 	defer s.file.release()
-	size := s.size.Load()
-	buffer := c.read[:cap(c.read)]
-	if len(buffer) == 0 {
-		buffer = make([]byte, cleanBufferBytes)
+	position, bad, err := scan(pacedFile{f, c, l}, 0, s.size.Load(), forRecords, visit)
+	if bad != nil || errors.Is(err, io.ErrUnexpectedEOF) {
+		return &DamageError{File: s.file.name(), Position: position, Offset: s.base, Err: cmp.Or(bad, err)}
 	}
-	defer func() { c.read = buffer }()
-	damaged := func(position int64, err error) error {
-		return &DamageError{File: s.file.name(), Position: position, Offset: s.base, Err: err}
-	}
-	for position := int64(0); position < size; {
-		n := int(min(size-position, int64(len(buffer))))
-		if err := c.pace(l, n); err != nil {
-			return err
-		}
-		if err := vfs.ReadFull(f, buffer[:n], position); errors.Is(err, io.ErrUnexpectedEOF) {
-			return damaged(position, err)
-		} else if err != nil {
-			return fmt.Errorf("read %s at byte %d: %w", s.file.name(), position, err)
-		}
-		rest := buffer[:n]
-		for len(rest) >= record.HeaderSize {
-			if need := record.SizeOf(rest); need > int64(len(rest)) {
-				if need > size-position {
-					return damaged(position, fmt.Errorf("%w: batch of %d bytes, %d left", record.ErrTruncated, need, size-position))
-				}
-				if need > int64(len(buffer)) {
-					buffer = make([]byte, need)
-				}
-				break
-			}
-			var b record.Batch
-			if b, rest, err = record.Parse(rest); err == nil {
-				err = b.Validate()
-			}
-			if err != nil {
-				return damaged(position, err)
-			}
-			if b.BaseOffset() >= end {
-				return nil
-			}
-			if more, err := visit(b); err != nil || !more {
-				return err
-			}
-			position += int64(len(b))
-		}
-		if len(rest) > 0 && int64(len(rest)) == size-position && len(rest) < record.HeaderSize {
-			return damaged(position, io.ErrUnexpectedEOF)
-		}
+	if err != nil {
+		return fmt.Errorf("%s at byte %d: %w", s.file.name(), position, err)
 	}
 	return nil
 }
@@ -106,20 +65,20 @@ func (c *Cleaner) buildMap(l *Log, v *cleanedSegments, from, bound int64) (m *of
 		if i+1 < len(v.segments) && v.segments[i+1].base <= from {
 			continue
 		}
-		err := c.readBatches(l, s, bound, func(b record.Batch) (bool, error) {
+		err := c.readBatches(l, s, func(b record.Batch, _ int64) error {
+			if b.BaseOffset() >= bound {
+				return errDone
+			}
 			if b.NextOffset() <= from {
-				return true, nil
+				return nil
 			}
-			if b.NextOffset() > bound {
+			hasKeys := !b.IsControl() && !v.isAborted(b)
+			if b.NextOffset() > bound || (hasKeys && !m.putBatch(b, from)) {
 				full = true
-				return false, nil
-			}
-			if !b.IsControl() && !v.isAborted(b) && !m.putBatch(b, from) {
-				full = true
-				return false, nil
+				return errDone
 			}
 			end = b.NextOffset()
-			return true, nil
+			return nil
 		})
 		if err != nil {
 			return nil, 0, err

@@ -74,11 +74,11 @@ func (p *cleanPass) clean(group []*segment) (err error) {
 	}()
 	unchanged := len(group) == 1
 	for _, s := range group {
-		err := p.cleaner.readBatches(l, s, math.MaxInt64, func(b record.Batch) (bool, error) {
+		err := p.cleaner.readBatches(l, s, func(b record.Batch, _ int64) error {
 			before := w.position()
 			same, err := p.copy(b)
 			if err != nil {
-				return false, err
+				return err
 			}
 			if !same {
 				unchanged = false
@@ -88,15 +88,15 @@ func (p *cleanPass) clean(group []*segment) (err error) {
 				w.segment.note(record.Batch(w.buffer[int64(len(w.buffer))-n:]), before, l.config().IndexInterval)
 			}
 			if len(w.buffer) < cleanBufferBytes {
-				return true, nil
+				return nil
 			}
 			p.cleaner.bytesWritten.Add(int64(len(w.buffer)))
 			n := len(w.buffer)
 			if err := w.flush(); err != nil {
-				return false, err
+				return err
 			}
 			p.cleaner.wait(l, n)
-			return true, nil
+			return nil
 		})
 		if err != nil {
 			return err

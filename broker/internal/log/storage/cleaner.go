@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/wake"
 )
 
-// cleanBufferBytes is the size of the cleaner's read and write buffers.
+// cleanBufferBytes is the size of the cleaner's write buffer.
 const cleanBufferBytes = 512 << 10
 
 // loadFactor is the share of CleanerConfig.DedupeBytes that is used.
@@ -39,7 +40,7 @@ type Cleaner struct {
 	stopped sync.Once
 	debt    time.Duration // sleep time owed to the I/O rate limit
 
-	read, out []byte
+	out []byte // the write buffer
 
 	runs, failures, bytesRead, bytesWritten, recordsRemoved, unreadable, postponed atomic.Int64
 	dirtiest                                                                       atomic.Int64 // CleanerStats.MaxDirtyRatio, in millionths
@@ -76,18 +77,28 @@ func (c *Cleaner) Stats() CleanerStats {
 		MaxDirtyRatio: float64(c.dirtiest.Load()) / 1e6, Working: c.working.Load()}
 }
 
-// pace accounts for bytes read, and sleeps if the I/O rate limit requires it. It returns an error if compaction must
+// pacedFile is a segment file that a cleaner reads.
+type pacedFile struct {
+	file    io.ReaderAt
+	cleaner *Cleaner
+	log     *Log
+}
+
+// ReadAt accounts for the bytes, and sleeps if the I/O rate limit requires it. It returns an error if compaction must
 // stop.
-func (c *Cleaner) pace(l *Log, bytes int) error {
-	c.bytesRead.Add(int64(bytes))
-	c.wait(l, bytes)
-	if wake.IsClosed(c.stop) {
-		return ErrStopped
+func (f pacedFile) ReadAt(p []byte, position int64) (int, error) {
+	f.cleaner.bytesRead.Add(int64(len(p)))
+	f.cleaner.wait(f.log, len(p))
+	if wake.IsClosed(f.cleaner.stop) {
+		return 0, ErrStopped
 	}
-	if l.fs.isDeleted() {
-		return ErrClosed
+	if f.log.fs.isDeleted() {
+		return 0, ErrClosed
 	}
-	return l.writable()
+	if err := f.log.writable(); err != nil {
+		return 0, err
+	}
+	return f.file.ReadAt(p, position)
 }
 
 // wait charges bytes against the I/O rate limit, and sleeps if necessary.

@@ -318,7 +318,7 @@ func (t *restoreTarget) overlaps(position int64, have, next []byte) (bool, error
 		return false, nil
 	}
 	if t.valid < 0 {
-		valid, _, err := scan(t.file, 0, t.size, func(record.Batch, int64) error { return nil })
+		valid, _, err := scan(t.file, 0, t.size, forHeaders, func(record.Batch, int64) error { return nil })
 		if err != nil {
 			return false, err
 		}

@@ -220,7 +220,7 @@ func (l *Log) remakeEpochs(below int64) error {
 		if err != nil {
 			return err
 		}
-		_, _, err = scan(f, 0, s.size.Load(), func(b record.Batch, _ int64) error { // ignore invalid batches here; a later read will report them
+		_, _, err = scan(f, 0, s.size.Load(), forHeaders, func(b record.Batch, _ int64) error { // ignore invalid batches here; a later read will report them
 			l.epochs.assign(b.LeaderEpoch(), b.BaseOffset())
 			return nil
 		})
@@ -262,7 +262,7 @@ func (l *Log) verifySealed(s *segment) error {
 		}
 		next := s.base
 		var bad error
-		position, bad, err = scan(f, 0, size, func(b record.Batch, at int64) error {
+		position, bad, err = scan(f, 0, size, forHeaders, func(b record.Batch, at int64) error {
 			if b.NextOffset() > end {
 				return fmt.Errorf("%w: offset %d in a segment that ends at %d", errOutOfPlace, b.LastOffset(), end)
 			}
@@ -270,9 +270,6 @@ func (l *Log) verifySealed(s *segment) error {
 			next = b.NextOffset()
 			return nil
 		})
-		if errors.Is(err, errOutOfPlace) {
-			bad, err = err, nil
-		}
 		if err != nil {
 			return err
 		}
@@ -363,20 +360,13 @@ func (l *Log) listSnapshots() ([]int64, error) {
 	return offsetsIn(names, snapshotSuffix), err
 }
 
-var errDone = errors.New("storage: done")
-
-// replayProducers applies a segment's batches in [from, to) to the producer state. These batches were durable, so an
-// invalid one means that the log is damaged.
+// replayProducers applies a segment's batches in [from, to) to the producer state. If it finds damage, it fences the log
+// and stops.
 func (l *Log) replayProducers(s *segment, from, to int64) error {
 	if from >= to {
 		return nil
 	}
-	f, err := s.file.acquire()
-	if err != nil {
-		return err
-	}
-	defer s.file.release()
-	position, bad, err := scan(f, 0, s.size.Load(), func(b record.Batch, _ int64) error {
+	err := l.scanSegment(s, func(b record.Batch, _ int64) error {
 		if b.BaseOffset() >= to {
 			return errDone
 		}
@@ -386,11 +376,8 @@ func (l *Log) replayProducers(s *segment, from, to int64) error {
 		_, _, err := l.replayProducer(b)
 		return err
 	})
-	if errors.Is(err, errDone) {
-		return nil
-	}
-	if err == nil && bad != nil {
-		l.damaged(s, position, from, bad)
+	if errors.Is(err, ErrFenced) {
+		return nil // callers learn of the error from l.Damaged
 	}
 	return err
 }

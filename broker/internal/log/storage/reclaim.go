@@ -99,10 +99,8 @@ func (l *Log) firstKept(s *segment, now time.Time, highWatermark int64) (piece, 
 	next := s.base
 	err := l.eachHeader(s, s.base, func(h record.Batch, position int64) (bool, error) {
 		// Sanity-check the base offset. No checksum covers it, and a corrupt value could become the log's start offset.
-		base := h.BaseOffset()
-		unexplainedGap := base > next && !l.MayHaveGaps()
-		if base < next || unexplainedGap || h.NextOffset() > s.end.Load() {
-			return false, l.damaged(s, position, next, fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, next))
+		if !l.follows(h, next) || h.NextOffset() > s.end.Load() {
+			return false, l.damaged(s, position, next, fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, h.BaseOffset(), next))
 		}
 		next = h.NextOffset()
 		bySize := cfg.RetentionBytes >= 0 && size-position-int64(h.Size()) >= cfg.RetentionBytes
@@ -174,7 +172,7 @@ func (l *Log) copyPiece(w *cleanWriter, s *segment, from vfs.File, p piece) erro
 	if err := l.loadAborted(s); err != nil {
 		return err
 	}
-	position, bad, err := scan(from, p.position, s.size.Load(), func(b record.Batch, _ int64) error {
+	position, bad, err := scan(from, p.position, s.size.Load(), forRecords, func(b record.Batch, _ int64) error {
 		w.segment.note(b, w.position(), l.config().IndexInterval)
 		w.buffer = append(w.buffer, b...)
 		if len(w.buffer) < cleanBufferBytes {

@@ -188,3 +188,41 @@ func stride(quick, full int) int {
 	}
 	return slow.Size(quick, full)
 }
+
+func TestReclaimSpaceKeepsLargeBatches(t *testing.T) {
+	cfg := DefaultConfig()
+	l := mustOpen(t, vfs.NewMem(), cfg)
+	mustAppend(t, l, batchOf(1, 10, "deleted"))
+	mustAppend(t, l, batchOf(1, 2*scanBytes, "large"))
+	mustAppend(t, l, batchOf(1, 10, "small"))
+	if err := l.AdvanceStart(1); err != nil {
+		t.Fatal(err)
+	}
+	want := readAll(t, l)
+	if freed, err := l.ReclaimSpace(epochStart, 0); freed == 0 || err != nil {
+		t.Fatalf("freed %d bytes, %v", freed, err)
+	}
+	if got := readAll(t, l); !slices.Equal(got, want) {
+		t.Errorf("the log has %d bytes, want %d", len(got), len(want))
+	}
+}
+
+// An index that lacks transactions would have a valid checksum, and expose their aborted records for good.
+func TestInterruptedRebuildOfTransactionIndexIsNotStored(t *testing.T) {
+	var readErr error
+	r, all := oneSegment(t, func(o vfs.Operation) error {
+		if o.Kind == vfs.KindRead {
+			return readErr
+		}
+		return nil
+	})
+	r.log.active().abortedKnown = false // and its file has not been written yet
+	readErr = errors.New("input/output error")
+	if _, err := r.log.AbortedTransactions(nil, 0, r.log.EndOffset()); !errors.Is(err, readErr) {
+		t.Fatalf("got %v, want %v", err, readErr)
+	}
+	readErr = nil
+	if err := sameFromStart(r.log, all); err != nil {
+		t.Error(err)
+	}
+}

@@ -13,8 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 )
 
-// scanBytes is the scan buffer size. Larger batches are checksummed in chunks, so a corrupt length field can't cause
-// a huge allocation.
+// scanBytes is the scan buffer size.
 const scanBytes = 256 << 10
 
 var scanBuffers = sync.Pool{New: func() any {
@@ -22,80 +21,134 @@ var scanBuffers = sync.Pool{New: func() any {
 	return &b
 }}
 
-// scan validates the batches between position and size, and calls visit on each. For a batch larger than scanBytes,
-// visit receives only the header.
+// scanMode says what a scan does with a batch that is larger than scanBytes.
+type scanMode int8
+
+const (
+	// forHeaders checksums the batch in chunks, so a corrupt length field can't cause a huge allocation. The caller may
+	// then receive only its header.
+	forHeaders scanMode = iota
+	// forRecords reads the whole batch into memory.
+	forRecords
+)
+
+// errDone ends a scan early.
+var errDone = errors.New("storage: done")
+
+// scan validates the batches between position and size, and calls visit on each. visit can end the scan with errDone,
+// or reject a batch with errOutOfPlace.
 //
-// end is the position after the last valid batch. bad says why the next batch is invalid, and is nil if the scan
-// reached size. failed is an I/O error or an error from visit.
-func scan(f io.ReaderAt, position, size int64, visit func(b record.Batch, position int64) error) (end int64, bad, failed error) {
+// end is the position after the last accepted batch. bad says why the next batch is invalid or was rejected, and is nil if
+// the scan reached size or was done. failed is an I/O error or any other error from visit.
+func scan(f io.ReaderAt, position, size int64, mode scanMode, visit func(b record.Batch, position int64) error) (end int64, bad, failed error) {
 	scratch := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(scratch)
-	buffer := *scratch
-	// buffer[:valid] holds the file's bytes beginning at start.
-	start := position
-	valid := 0
+	r := scanner{file: f, mode: mode, buffer: *scratch}
 	for position < size {
-		left := size - position
-		if left < record.HeaderSize {
-			return position, fmt.Errorf("%w: %d bytes left", record.ErrTruncated, left), nil
+		b, bad, err := r.next(position, size-position)
+		if bad != nil || err != nil {
+			return position, bad, err
 		}
-		at := int(position - start)
-		if valid-at < record.HeaderSize {
-			start = position
-			at = 0
-			valid = int(min(left, scanBytes))
-			if err := vfs.ReadFull(f, buffer[:valid], start); err != nil {
-				return position, nil, err
-			}
-		}
-		b := record.Batch(buffer[at : at+record.HeaderSize])
-		if err := b.ValidateFields(); err != nil {
+		following := position + int64(b.Size())
+		switch err := visit(b, position); {
+		case errors.Is(err, errDone):
+			return position, nil, nil
+		case errors.Is(err, errOutOfPlace):
 			return position, err, nil
-		}
-		batchSize := int64(b.Size())
-		if batchSize > left {
-			return position, fmt.Errorf("%w: batch of %d bytes, %d left", record.ErrTruncated, batchSize, left), nil
-		}
-		if batchSize > int64(valid-at) {
-			start = position
-			at = 0
-			valid = int(min(left, scanBytes))
-			if err := vfs.ReadFull(f, buffer[:valid], start); err != nil {
-				return position, nil, err
-			}
-		}
-		if batchSize <= int64(valid-at) {
-			b = record.Batch(buffer[at : at+int(batchSize)])
-			if err := b.Validate(); err != nil {
-				return position, err, nil
-			}
-			if err := visit(b, position); err != nil {
-				return position, nil, err
-			}
-			position += batchSize
-			continue
-		}
-		// The batch does not fit. Copy its header, because the buffer is reused.
-		b = append(make(record.Batch, 0, record.HeaderSize), buffer[at:at+record.HeaderSize]...)
-		sum := record.UpdateChecksum(0, buffer[at+record.ChecksumFrom:valid])
-		for done := int64(valid - at); done < batchSize; {
-			n := min(batchSize-done, scanBytes)
-			if err := vfs.ReadFull(f, buffer[:n], position+done); err != nil {
-				return position, nil, err
-			}
-			sum = record.UpdateChecksum(sum, buffer[:n])
-			done += n
-		}
-		if sum != b.CRC() {
-			return position, fmt.Errorf("%w: stored %#08x, computed %#08x", record.ErrCRC, b.CRC(), sum), nil
-		}
-		if err := visit(b, position); err != nil {
+		case err != nil:
 			return position, nil, err
 		}
-		position += batchSize
-		start, valid = position, 0
+		position = following
 	}
 	return position, nil, nil
+}
+
+// scanner reads consecutive batches for scan.
+type scanner struct {
+	file   io.ReaderAt
+	mode   scanMode
+	buffer []byte
+	ahead  []byte // the part of buffer that begins with the next batch
+}
+
+// next validates and returns the batch at position. left is the number of bytes from there to the end of the scan.
+func (r *scanner) next(position, left int64) (b record.Batch, bad, failed error) {
+	if left < record.HeaderSize {
+		return nil, fmt.Errorf("%w: %d bytes left", record.ErrTruncated, left), nil
+	}
+	if err := r.readAhead(record.HeaderSize, position, left); err != nil {
+		return nil, nil, err
+	}
+	header := record.Batch(r.ahead[:record.HeaderSize])
+	if err := header.ValidateFields(); err != nil {
+		return nil, err, nil
+	}
+	size := header.Size()
+	if int64(size) > left {
+		return nil, fmt.Errorf("%w: batch of %d bytes, %d left", record.ErrTruncated, size, left), nil
+	}
+	if r.mode == forRecords && size > len(r.buffer) {
+		r.buffer = make([]byte, size)
+	}
+	if err := r.readAhead(size, position, left); err != nil {
+		return nil, nil, err
+	}
+	if size <= len(r.ahead) {
+		b = r.ahead[:size]
+		r.ahead = r.ahead[size:]
+		return b, b.Validate(), nil
+	}
+	// The batch does not fit. Copy its header, because the buffer is reused.
+	b = slices.Clone(r.ahead[:record.HeaderSize])
+	sum := record.UpdateChecksum(0, r.ahead[record.ChecksumFrom:])
+	for done := len(r.ahead); done < size; done += len(r.buffer) {
+		chunk := r.buffer[:min(size-done, len(r.buffer))]
+		if err := vfs.ReadFull(r.file, chunk, position+int64(done)); err != nil {
+			return nil, nil, err
+		}
+		sum = record.UpdateChecksum(sum, chunk)
+	}
+	r.ahead = nil
+	if sum != b.CRC() {
+		return nil, fmt.Errorf("%w: stored %#08x, computed %#08x", record.ErrCRC, b.CRC(), sum), nil
+	}
+	return b, nil, nil
+}
+
+// readAhead refills the buffer from position, unless it already has the needed number of bytes.
+func (r *scanner) readAhead(need int, position, left int64) error {
+	if need <= len(r.ahead) {
+		return nil
+	}
+	r.ahead = r.buffer[:min(left, int64(len(r.buffer)))]
+	return vfs.ReadFull(r.file, r.ahead, position)
+}
+
+// scanSegment calls visit on each of a segment's batches, as scan does with forHeaders. These batches were durable, so an
+// invalid one means that the log is damaged.
+func (l *Log) scanSegment(s *segment, visit func(header record.Batch, position int64) error) error {
+	f, err := s.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer s.file.release()
+	next := s.base
+	end, bad, err := scan(f, 0, s.size.Load(), forHeaders, func(b record.Batch, position int64) error {
+		next = b.NextOffset()
+		return visit(b, position)
+	})
+	if bad != nil {
+		return l.damaged(s, end, next, bad)
+	}
+	return err
+}
+
+// indexSegment adds the batches of s to the indexes of target, which must be empty.
+func (l *Log) indexSegment(s, target *segment) error {
+	return l.scanSegment(s, func(b record.Batch, position int64) error {
+		target.note(b, position, l.config().IndexInterval)
+		return nil
+	})
 }
 
 // errOutOfPlace means that a batch is valid in itself, but doesn't fit its position in the log.
@@ -161,7 +214,7 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 		// Find out how far the log once reached. The sync point may be one sync behind, so scan past it for more batches that
 		// may have been acknowledged.
 		l.hiddenEnd = r.durable
-		_, _, err := scan(f, max(size, r.durableSize), r.fileSize, func(b record.Batch, _ int64) error {
+		_, _, err := scan(f, max(size, r.durableSize), r.fileSize, forHeaders, func(b record.Batch, _ int64) error {
 			l.hiddenEnd = max(l.hiddenEnd, b.NextOffset())
 			return nil
 		})
@@ -275,9 +328,9 @@ func (l *Log) scanLast(s *segment, f io.ReaderAt, r *recovery) error {
 	}
 	s.truncateAborted(r.offset)
 	next := r.offset
-	end, bad, err := scan(f, r.position, r.fileSize, func(b record.Batch, position int64) error {
-		if base := b.BaseOffset(); base < next || (base > next && !l.MayHaveGaps()) {
-			return fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, next)
+	end, bad, err := scan(f, r.position, r.fileSize, forHeaders, func(b record.Batch, position int64) error {
+		if !l.follows(b, next) {
+			return fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, b.BaseOffset(), next)
 		}
 		if epoch, latest := b.LeaderEpoch(), l.epochs.latest(); epoch < latest {
 			return fmt.Errorf("%w: leader epoch %d after %d", errOutOfPlace, epoch, latest)
@@ -294,9 +347,6 @@ func (l *Log) scanLast(s *segment, f io.ReaderAt, r *recovery) error {
 		next = b.NextOffset()
 		return nil
 	})
-	if errors.Is(err, errOutOfPlace) {
-		bad, err = err, nil
-	}
 	if err != nil {
 		return fmt.Errorf("read %s: %w", s.file.name(), err)
 	}

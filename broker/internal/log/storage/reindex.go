@@ -1,10 +1,6 @@
 package storage
 
-import (
-	"fmt"
-
-	"github.com/leatlog/leat/internal/kafka/record"
-)
+import "fmt"
 
 // ensureIndexes validates a full segment's indexes on first use, and rebuilds them if they are missing or wrong. The
 // active segment's indexes were validated when the log was opened.
@@ -53,25 +49,11 @@ func (l *Log) rebuildIndexes(s *segment, reason string) error {
 	s.health.Lock()
 	defer s.health.Unlock()
 	l.logger().Warn().Str("file", s.file.name()).Str("reason", reason).Msg("rebuilding the indexes of a segment")
-	f, err := s.file.acquire()
-	if err != nil {
-		return err
-	}
-	defer s.file.release()
 	fresh := l.newSegment(s.base)
 	fresh.index.inMemory = true
 	fresh.times.inMemory = true
-	next := s.base
-	position, bad, err := scan(f, 0, s.size.Load(), func(b record.Batch, at int64) error {
-		fresh.note(b, at, l.config().IndexInterval)
-		next = b.NextOffset()
-		return nil
-	})
-	if err != nil {
+	if err := l.indexSegment(s, fresh); err != nil {
 		return err
-	}
-	if bad != nil {
-		return l.damaged(s, position, next, bad)
 	}
 	fresh.noteTime()
 	s.maxTime.Store(fresh.maxTime.Load())

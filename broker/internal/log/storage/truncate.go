@@ -8,7 +8,6 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
-	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // TruncateTo durably removes all records at or after offset. It removes the whole batch that contains offset, so the
@@ -229,15 +228,8 @@ func (l *Log) truncateDerived(s *segment, f io.ReaderAt, end int64) error {
 		if err := l.discardIndexes(s); err != nil {
 			return err
 		}
-		position, bad, err := scan(f, 0, s.size.Load(), func(b record.Batch, at int64) error {
-			s.note(b, at, l.config().IndexInterval)
-			return nil
-		})
-		if err != nil {
+		if err := l.indexSegment(s, s); err != nil {
 			return err
-		}
-		if bad != nil {
-			return l.damaged(s, position, end, bad)
 		}
 	}
 	s.truncateAborted(end)

@@ -27,9 +27,6 @@ type Verifier struct {
 // Verifier returns a verifier that begins at the start of the log.
 func (l *Log) Verifier() *Verifier { return &Verifier{log: l} }
 
-// errEnough ends a scan that has read enough.
-var errEnough = errors.New("storage: the scan has read enough")
-
 // Step verifies roughly the next maxBytes, but at least one batch. It returns the number of bytes read, and whether
 // it has reached the end of the log.
 //
@@ -106,10 +103,10 @@ func (v *Verifier) learnEpochs() {
 func (v *Verifier) scan(f io.ReaderAt, size, maxBytes int64) (bad, err error) {
 	gaps := v.log.MayHaveGaps()
 	from := v.position
-	v.position, bad, err = scan(f, from, size, func(b record.Batch, position int64) error {
+	v.position, bad, err = scan(f, from, size, forHeaders, func(b record.Batch, position int64) error {
 		switch base := b.BaseOffset(); {
 		case position > from && position-from >= maxBytes:
-			return errEnough
+			return errDone
 		case base < v.next || (base > v.next && !gaps):
 			return fmt.Errorf("%w: base offset %d, expected %d", errOutOfPlace, base, v.next)
 		}
@@ -121,13 +118,11 @@ func (v *Verifier) scan(f io.ReaderAt, size, maxBytes int64) (bad, err error) {
 	})
 	endMatches := v.next == v.following || (gaps && v.next < v.following)
 	switch {
-	case errors.Is(err, errEnough):
-		return nil, nil
-	case errors.Is(err, errOutOfPlace), errors.Is(err, io.ErrUnexpectedEOF):
+	case errors.Is(err, io.ErrUnexpectedEOF):
 		return err, nil
 	case err != nil:
 		return nil, fmt.Errorf("storage: verify: %w", err)
-	case bad != nil:
+	case bad != nil || v.position < size:
 		return bad, nil
 	case v.following >= 0 && !endMatches:
 		return fmt.Errorf("%w: the segment ends at offset %d, the next one begins at %d", errOutOfPlace, v.next, v.following), nil

@@ -71,7 +71,7 @@ func (s Slice) Scan(next int64, visit func(header record.Batch, position int64) 
 	s.log.mu.Lock()
 	history := epochs{entries: slices.Clone(s.log.epochs.entries)}
 	s.log.mu.Unlock()
-	position, bad, err := scan(s.File, s.Position, s.Position+int64(s.Size), func(b record.Batch, position int64) error {
+	position, bad, err := scan(s.File, s.Position, s.Position+int64(s.Size), forHeaders, func(b record.Batch, position int64) error {
 		containsNext := position == s.Position && b.BaseOffset() < next && next < b.NextOffset()
 		if !containsNext && !s.log.follows(b, next) {
 			return fmt.Errorf("offset %d: %w", next, errMisplaced)
