@@ -309,7 +309,7 @@ func (l *Log) rollIfDue(batches []byte, first, next int64) error {
 	}
 	hasRoom := size+int64(len(batches)) <= l.config().SegmentBytes && size <= math.MaxInt32-int64(len(batches))
 	young := size == 0 || age <= limit.Milliseconds()
-	indexHasRoom := s.accepts(next) && (s.index.count()+1)*indexEntrySize <= l.config().SegmentIndexBytes
+	indexHasRoom := s.accepts(next) && (s.index.entries()+1)*indexEntrySize <= l.config().SegmentIndexBytes
 	if hasRoom && young && indexHasRoom {
 		return nil
 	}

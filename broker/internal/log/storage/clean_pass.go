@@ -119,12 +119,8 @@ func (p *cleanPass) clean(group []*segment) (err error) {
 
 // createCleaned creates the temporary file of a new segment. The caller must release the file.
 func (l *Log) createCleaned(base int64, buffer []byte) (cleanWriter, error) {
-	s := l.newSegment(base)
+	s := l.newSegmentInMemory(base)
 	s.file.suffix = logSuffix + cleanedSuffix
-	s.index.inMemory = true
-	s.times.inMemory = true
-	s.index.reset()
-	s.times.reset()
 	s.abortedKnown = true
 	l.discardCleaned(s)
 	f, err := l.fs.Create(s.file.name())

@@ -24,6 +24,15 @@ const (
 // indexFlushBytes is how many bytes of entries are buffered before they are written to the file.
 const indexFlushBytes = 4096
 
+// indexEntry is a decoded entry of either index.
+type indexEntry struct {
+	offset int64 // the last offset of a batch
+	value  int64 // that batch's position or timestamp
+}
+
+// noEntry precedes every valid entry.
+var noEntry = indexEntry{-1, -1}
+
 var errIndex = errors.New("storage: index does not fit its segment")
 
 // index is a file of fixed-size entries. Appends to the log add entries, and reads search them. The newest entries
@@ -36,10 +45,10 @@ type index struct {
 	mu       sync.Mutex
 	inMemory bool // there is no file yet, so all entries are in pending
 	loaded   bool
-	flushed  int    // entries in the file
-	pending  []byte // entries not yet written to the file
-	synced   bool   // all flushed entries are durable
-	last     []byte // copy of the last entry, or empty
+	flushed  int        // entries in the file
+	pending  []byte     // entries not yet written to the file
+	synced   bool       // all flushed entries are durable
+	last     indexEntry // noEntry if there is none
 }
 
 // loadLocked reads the number of entries. A missing file is an empty index.
@@ -65,11 +74,7 @@ func (x *index) loadLocked() error {
 	}
 	x.reset()
 	x.flushed = int(size) / x.entry
-	if x.flushed > 0 {
-		x.last = make([]byte, x.entry)
-		return vfs.ReadFull(f, x.last, size-int64(x.entry))
-	}
-	return nil
+	return x.reloadLast()
 }
 
 // reset empties the index.
@@ -78,14 +83,7 @@ func (x *index) reset() {
 	x.synced = true
 	x.flushed = 0
 	x.pending = x.pending[:0]
-	x.last = x.last[:0]
-}
-
-// count returns the number of entries. The index must be loaded.
-func (x *index) count() int {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.flushed + len(x.pending)/x.entry
+	x.last = noEntry
 }
 
 // entries returns the number of entries, loading the index if necessary. It returns 0 if loading fails.
@@ -110,20 +108,20 @@ func (x *index) settle() error {
 	return x.ensureFile()
 }
 
-// lastEntry appends the last entry to dst, if there is one.
-func (x *index) lastEntry(dst []byte) []byte {
+// lastEntry returns the last entry, or noEntry. The index must be loaded.
+func (x *index) lastEntry() indexEntry {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return append(dst, x.last...)
+	return x.last
 }
 
 // append adds an entry, and flushes the buffer if it is full. If the flush fails, the entries stay buffered until the
 // next attempt.
-func (x *index) append(entry []byte) {
+func (x *index) append(e indexEntry) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.pending = append(x.pending, entry...)
-	x.last = append(x.last[:0], entry...)
+	x.pending = x.encode(x.pending, e)
+	x.last = e
 	if len(x.pending) >= indexFlushBytes && !x.inMemory {
 		// A persistent error will be reported by the final flush, when the segment is rolled.
 		_ = x.flushLocked()
@@ -187,57 +185,61 @@ func (x *index) ensureFile() error {
 	return f.Close()
 }
 
-// search returns the last entry that doesn't satisfy the predicate, or false if there is none. As with sort.Search,
-// the predicate must be false for a prefix of the entries and true for the rest. The entry is valid until scratch is
-// reused.
-func (x *index) search(scratch []byte, after func(entry []byte) bool) (entry []byte, ok bool, err error) {
+// search returns the last entry that doesn't satisfy the predicate, or noEntry if there is none. As with sort.Search,
+// the predicate must be false for a prefix of the entries and true for the rest.
+func (x *index) search(after func(indexEntry) bool) (indexEntry, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err := x.loadLocked(); err != nil {
-		return nil, false, err
+		return noEntry, err
 	}
-	if n := len(x.pending) / x.entry; n > 0 && !after(x.pending[:x.entry]) {
-		i := sort.Search(n, func(i int) bool { return after(x.pending[i*x.entry : (i+1)*x.entry]) })
-		return append(scratch[:0], x.pending[(i-1)*x.entry:i*x.entry]...), true, nil
+	if e := x.searchIn(x.pending, after); e != noEntry || x.flushed == 0 {
+		return e, nil
 	}
-	if x.flushed == 0 {
-		return nil, false, nil
-	}
-	f, err := x.file.acquire()
-	if err != nil {
-		return nil, false, err
-	}
-	defer x.file.release()
-	return x.searchFile(f, scratch, after)
-}
-
-// searchFile binary-searches the file until the remaining range fits in scratch, and then finishes in memory.
-func (x *index) searchFile(f vfs.File, scratch []byte, after func(entry []byte) bool) ([]byte, bool, error) {
-	scratch = scratch[:cap(scratch)]
-	perBlock := len(scratch) / x.entry
-	low, high := 0, x.flushed // the first entry that satisfies the predicate is in [low, high]
-	for high-low > perBlock {
+	scratch := scratches.Get().(*[]byte)
+	defer scratches.Put(scratch)
+	// Binary-search the file until the remaining range fits in scratch, and then finish in memory. low only ever moves to
+	// an entry that fails the predicate, so the result is within that range.
+	low, high := 0, x.flushed
+	for (high-low)*x.entry > len(*scratch) {
 		middle := low + (high-low)/2
-		probe := scratch[:x.entry]
-		if err := vfs.ReadFull(f, probe, int64(middle)*int64(x.entry)); err != nil {
-			return nil, false, err
+		probe := (*scratch)[:x.entry]
+		if err := x.read(probe, middle); err != nil {
+			return noEntry, err
 		}
-		if after(probe) {
+		if after(x.decode(probe, 0)) {
 			high = middle
 		} else {
 			low = middle
 		}
 	}
-	block := scratch[:(high-low)*x.entry]
-	if err := vfs.ReadFull(f, block, int64(low)*int64(x.entry)); err != nil {
-		return nil, false, err
+	block := (*scratch)[:(high-low)*x.entry]
+	if err := x.read(block, low); err != nil {
+		return noEntry, err
 	}
-	i := sort.Search(high-low, func(i int) bool { return after(block[i*x.entry : (i+1)*x.entry]) })
-	if i == 0 {
-		// low only ever moves to an entry that fails the predicate, so it is still 0 here and no entry fails it.
-		return nil, false, nil
+	return x.searchIn(block, after), nil
+}
+
+// searchIn is like search, for entries in memory.
+func (x *index) searchIn(entries []byte, after func(indexEntry) bool) indexEntry {
+	n := sort.Search(len(entries)/x.entry, func(n int) bool { return after(x.decode(entries, n)) })
+	if n == 0 {
+		return noEntry
 	}
-	return block[(i-1)*x.entry : i*x.entry], true, nil
+	return x.decode(entries, n-1)
+}
+
+// read fills dst from the file, starting with entry number n.
+func (x *index) read(dst []byte, n int) error {
+	if len(dst) == 0 {
+		return nil // the file may not exist
+	}
+	f, err := x.file.acquire()
+	if err != nil {
+		return err
+	}
+	defer x.file.release()
+	return vfs.ReadFull(f, dst, int64(n)*int64(x.entry))
 }
 
 func (x *index) truncate(n int) error {
@@ -265,21 +267,17 @@ func (x *index) truncate(n int) error {
 }
 
 func (x *index) reloadLast() error {
-	x.last = x.last[:0]
-	if n := len(x.pending); n > 0 {
-		x.last = append(x.last, x.pending[n-x.entry:]...)
-		return nil
+	x.last = noEntry
+	if n := len(x.pending) / x.entry; n > 0 {
+		x.last = x.decode(x.pending, n-1)
+	} else if x.flushed > 0 {
+		entry := make([]byte, x.entry)
+		if err := x.read(entry, x.flushed-1); err != nil {
+			return err
+		}
+		x.last = x.decode(entry, 0)
 	}
-	if x.flushed == 0 {
-		return nil
-	}
-	f, err := x.file.acquire()
-	if err != nil {
-		return err
-	}
-	defer x.file.release()
-	x.last = append(x.last, make([]byte, x.entry)...)
-	return vfs.ReadFull(f, x.last, int64(x.flushed-1)*int64(x.entry))
+	return nil
 }
 
 // discard empties the index and removes its file.
@@ -294,17 +292,15 @@ func (x *index) discard() error {
 	return nil
 }
 
-// replace replaces all entries, both in memory and on disk.
-func (x *index) replace(entries []byte) error {
+// replace replaces all entries, both in memory and on disk, with those of an index that was built in memory.
+func (x *index) replace(fresh *index) error {
 	if err := x.discard(); err != nil {
 		return err
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.pending = append(x.pending[:0], entries...)
-	if len(entries) > 0 {
-		x.last = append(x.last[:0], entries[len(entries)-x.entry:]...)
-	}
+	x.pending = fresh.pending
+	x.last = fresh.last
 	// If the disk is full, the entries stay in memory.
 	if err := x.flushLocked(); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return err
@@ -312,67 +308,48 @@ func (x *index) replace(entries []byte) error {
 	return nil
 }
 
-func (x *index) all() ([]byte, error) {
+// validBelow returns how many leading entries are below the offset end, and the last of them. It checks that they
+// increase, and that no value exceeds maxValue.
+func (x *index) validBelow(end, maxValue int64) (n int, last indexEntry, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err := x.loadLocked(); err != nil {
-		return nil, err
+		return 0, noEntry, err
 	}
 	entries := make([]byte, x.flushed*x.entry, x.flushed*x.entry+len(x.pending))
-	if x.flushed > 0 {
-		f, err := x.file.acquire()
-		if err != nil {
-			return nil, err
-		}
-		defer x.file.release()
-		if err := vfs.ReadFull(f, entries, 0); err != nil {
-			return nil, err
-		}
+	if err := x.read(entries, 0); err != nil {
+		return 0, noEntry, err
 	}
-	return append(entries, x.pending...), nil
-}
-
-func appendIndexEntry(dst []byte, relativeOffset, position int32) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(relativeOffset))
-	return binary.BigEndian.AppendUint32(dst, uint32(position))
-}
-
-func indexEntry(b []byte) (relativeOffset, position int32) {
-	return int32(binary.BigEndian.Uint32(b)), int32(binary.BigEndian.Uint32(b[4:]))
-}
-
-func appendTimeEntry(dst []byte, timestamp int64, relativeOffset int32) []byte {
-	dst = binary.BigEndian.AppendUint64(dst, uint64(timestamp))
-	return binary.BigEndian.AppendUint32(dst, uint32(relativeOffset))
-}
-
-func timeEntry(b []byte) (timestamp int64, relativeOffset int32) {
-	return int64(binary.BigEndian.Uint64(b)), int32(binary.BigEndian.Uint32(b[8:]))
-}
-
-// validIndex checks that an offset index's entries are increasing and lie within the segment's size and offset range.
-func validIndex(entries []byte, size, offsets int64) error {
-	previousOffset, previousPosition := int32(-1), int32(-1)
-	for i := 0; i+indexEntrySize <= len(entries); i += indexEntrySize {
-		offset, position := indexEntry(entries[i:])
-		if offset <= previousOffset || position <= previousPosition || int64(position) >= size || int64(offset) >= offsets {
-			return fmt.Errorf("%w: offset entry %d is %d at %d after %d at %d, segment has %d bytes and %d offsets", errIndex, i/indexEntrySize, offset, position, previousOffset, previousPosition, size, offsets)
+	entries = append(entries, x.pending...)
+	for last = noEntry; n < len(entries)/x.entry; n++ {
+		e := x.decode(entries, n)
+		if e.offset >= end {
+			break
 		}
-		previousOffset, previousPosition = offset, position
+		if e.offset < x.file.base || e.offset <= last.offset || e.value <= last.value || e.value > maxValue {
+			return 0, noEntry, fmt.Errorf("%w: entry %d of %s is %+v after %+v", errIndex, n, x.file.name(), e, last)
+		}
+		last = e
 	}
-	return nil
+	return n, last, nil
 }
 
-// validTimes checks that a time index's entries are increasing and lie within the segment's offset range.
-func validTimes(entries []byte, offsets int64) error {
-	previousTime := int64(-1)
-	previousOffset := int32(-1)
-	for i := 0; i+timeEntrySize <= len(entries); i += timeEntrySize {
-		timestamp, offset := timeEntry(entries[i:])
-		if timestamp <= previousTime || offset <= previousOffset || int64(offset) >= offsets {
-			return fmt.Errorf("%w: time entry %d is %d at offset %d after %d at %d, segment has %d offsets", errIndex, i/timeEntrySize, timestamp, offset, previousTime, previousOffset, offsets)
-		}
-		previousTime, previousOffset = timestamp, offset
+func (x *index) encode(dst []byte, e indexEntry) []byte {
+	relative := uint32(e.offset - x.file.base)
+	if x.entry == timeEntrySize {
+		dst = binary.BigEndian.AppendUint64(dst, uint64(e.value))
+		return binary.BigEndian.AppendUint32(dst, relative)
 	}
-	return nil
+	dst = binary.BigEndian.AppendUint32(dst, relative)
+	return binary.BigEndian.AppendUint32(dst, uint32(e.value))
+}
+
+// decode returns entry number n of entries.
+func (x *index) decode(entries []byte, n int) indexEntry {
+	b := entries[n*x.entry:]
+	int32At := func(at int) int64 { return int64(int32(binary.BigEndian.Uint32(b[at:]))) }
+	if x.entry == timeEntrySize {
+		return indexEntry{offset: x.file.base + int32At(8), value: int64(binary.BigEndian.Uint64(b))}
+	}
+	return indexEntry{offset: x.file.base + int32At(0), value: int32At(4)}
 }

@@ -48,11 +48,8 @@ func (l *Log) MaxTimestamp(limit int64) (offset, timestamp int64, epoch int32, e
 // newestOfSegment returns the segment's record with the largest timestamp in the offset range [from, limit). bound is
 // a known upper bound on that timestamp.
 func (l *Log) newestOfSegment(s *segment, from, limit, bound int64) (timed, error) {
-	if err := l.ensureIndexes(s); err != nil {
-		return noRecord, err
-	}
 	// The last batch in the time index is newer than all before it, so the search can begin there.
-	indexed, err := l.indexedByTime(s, func(_, offset int64) bool { return offset >= limit })
+	indexed, err := l.indexedByTime(s, func(e indexEntry) bool { return e.offset >= limit })
 	if err != nil {
 		return noRecord, err
 	}

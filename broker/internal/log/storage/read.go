@@ -251,7 +251,7 @@ const walkedBatches = 8
 func (l *Log) lastWithin(s *segment, w *window, first record.Batch, position, bound, size, limit int64) (end, next int64, err error) {
 	end, bound = position, min(bound, size)
 	if bound-position > walkedBatches*int64(max(first.Size(), windowBytes)) {
-		end, next = l.shortcut(s, w, position, bound, size, limit)
+		end, next = s.shortcut(w, position, bound, size, limit)
 	}
 	for end < bound {
 		h, err := w.header(end, size)
@@ -272,16 +272,24 @@ func (l *Log) lastWithin(s *segment, w *window, first record.Batch, position, bo
 
 // shortcut uses the index to skip ahead to a batch between position and bound, and returns that batch's position and
 // offset. If there is no usable entry, it returns position and 0.
-func (l *Log) shortcut(s *segment, w *window, position, bound, size, limit int64) (at, offset int64) {
-	last, start, ok, _ := s.lastIndexed(func(last, start int64) bool { return start > bound || last >= limit })
-	if !ok || start <= position || start >= size {
+func (s *segment) shortcut(w *window, position, bound, size, limit int64) (at, offset int64) {
+	e, err := s.index.search(func(e indexEntry) bool { return e.value > bound || e.offset >= limit })
+	if err != nil || e.value <= position {
+		return position, 0 // the next lookup reports any error
+	}
+	h := w.indexed(e, size)
+	if h == nil {
 		return position, 0
 	}
-	h, err := w.header(start, size)
-	if err != nil || h.LastOffset() != last {
-		return position, 0
+	return e.value, h.BaseOffset()
+}
+
+// indexed returns the header that an entry of the offset index points at, or nil if the entry doesn't match its batch.
+func (w *window) indexed(e indexEntry, size int64) record.Batch {
+	if h, err := w.header(e.value, size); err == nil && h.LastOffset() == e.offset {
+		return h
 	}
-	return start, h.BaseOffset()
+	return nil
 }
 
 // lookup uses the index to find a position at or before the batch that contains offset. It rebuilds the index if that
@@ -291,14 +299,12 @@ func (l *Log) lookup(s *segment, w *window, offset, size int64) (int64, error) {
 		return 0, err
 	}
 	for range 2 {
-		last, position, ok, err := s.lastIndexed(func(last, _ int64) bool { return last > offset })
-		if err == nil && !ok {
+		e, err := s.index.search(func(e indexEntry) bool { return e.offset > offset })
+		if err == nil && e == noEntry {
 			return 0, nil
 		}
-		if err == nil && position < size {
-			if h, err := w.header(position, size); err == nil && h.LastOffset() == last {
-				return position, nil
-			}
+		if err == nil && w.indexed(e, size) != nil {
+			return e.value, nil
 		}
 		if s == l.active() {
 			return 0, nil // scan from the start: a reader may not rebuild the active segment's index

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"sync"
 
@@ -251,40 +252,15 @@ func (l *Log) skipToRecoveryPoint(s *segment, f io.ReaderAt, r *recovery) error 
 // positionOf returns the position of the batch that begins at offset, from the index. It truncates
 // the index there.
 func (l *Log) positionOf(s *segment, f io.ReaderAt, offset, size int64) (int64, error) {
-	entries, err := s.index.all()
+	keep, last, err := s.index.validBelow(offset, size-1)
 	if err != nil {
 		return 0, err
 	}
-	times, err := s.times.all()
+	keepTimes, newest, err := s.times.validBelow(offset, math.MaxInt64)
 	if err != nil {
 		return 0, err
 	}
-	keep := 0
-	position := int64(0)
-	for ; keep < len(entries)/indexEntrySize; keep++ {
-		relative, at := indexEntry(entries[keep*indexEntrySize:])
-		if s.base+int64(relative) >= offset {
-			break
-		}
-		position = int64(at)
-	}
-	if err := validIndex(entries[:keep*indexEntrySize], size, offset-s.base); err != nil {
-		return 0, err
-	}
-	keepTimes := 0
-	for ; keepTimes < len(times)/timeEntrySize; keepTimes++ {
-		if _, relative := timeEntry(times[keepTimes*timeEntrySize:]); s.base+int64(relative) >= offset {
-			break
-		}
-	}
-	if err := validTimes(times[:keepTimes*timeEntrySize], offset-s.base); err != nil {
-		return 0, err
-	}
-	if keepTimes > 0 {
-		timestamp, relative := timeEntry(times[(keepTimes-1)*timeEntrySize:])
-		s.maxTime.Store(timestamp)
-		s.maxOffset.Store(s.base + int64(relative))
-	}
+	s.setNewest(newest)
 	w := windowOn(f)
 	defer windows.Put(w)
 	first, err := w.header(0, size)
@@ -292,7 +268,8 @@ func (l *Log) positionOf(s *segment, f io.ReaderAt, offset, size int64) (int64, 
 		return 0, err
 	}
 	s.firstTime = first.MaxTimestamp()
-	indexed := position
+	indexed := max(last.value, 0)
+	position := indexed
 	for next := int64(-1); next != offset; {
 		h, err := w.header(position, size)
 		if err != nil {
@@ -312,8 +289,7 @@ func (l *Log) positionOf(s *segment, f io.ReaderAt, offset, size int64) (int64, 
 }
 
 func (l *Log) discardIndexes(s *segment) error {
-	s.maxTime.Store(-1)
-	s.maxOffset.Store(-1)
+	s.setNewest(noEntry)
 	s.firstTime = -1
 	if err := s.index.discard(); err != nil {
 		return err

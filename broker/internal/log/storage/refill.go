@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"io/fs"
+	"math"
 
 	"github.com/leatlog/leat/internal/kafka/record"
 )
@@ -129,17 +130,13 @@ func (l *Log) bytesBefore(s *segment, offset int64) (int64, error) {
 	}
 	// While the log is being opened, the active segment's size is unknown. Estimate it from the index, which covers the
 	// segment's durable part.
-	_, position, _, err := s.lastIndexed(func(last, _ int64) bool { return last >= offset })
-	return position, err
+	e, err := s.index.search(func(e indexEntry) bool { return e.offset >= offset })
+	return max(e.value, 0), err
 }
 
 // entryBefore returns the position of the last index entry at or before position, or 0 if there is
 // no valid one.
 func (l *Log) entryBefore(s *segment, position int64) (int64, error) {
-	last, at, ok, err := s.lastIndexed(func(_, at int64) bool { return at > position })
-	if err != nil || !ok {
-		return 0, nil // the next use of the index checks it again
-	}
 	f, err := s.file.acquire()
 	if err != nil {
 		return 0, err
@@ -151,9 +148,7 @@ func (l *Log) entryBefore(s *segment, position int64) (int64, error) {
 	}
 	w := windowOn(f)
 	defer windows.Put(w)
-	if h, err := w.header(at, size); err != nil || h.LastOffset() != last {
-		return 0, nil
-	}
+	at, _ := s.shortcut(w, 0, position, size, math.MaxInt64)
 	return at, nil
 }
 

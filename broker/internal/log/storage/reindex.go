@@ -1,6 +1,9 @@
 package storage
 
-import "fmt"
+import (
+	"fmt"
+	"math"
+)
 
 // ensureIndexes validates a full segment's indexes on first use, and rebuilds them if they are missing or wrong. The
 // active segment's indexes were validated when the log was opened.
@@ -25,23 +28,23 @@ func (l *Log) ensureIndexes(s *segment) error {
 }
 
 func (s *segment) checkIndexes(interval int) error {
-	entries, err := s.index.all()
+	offsets, _, err := s.index.validBelow(s.end.Load(), s.size.Load()-1)
 	if err != nil {
 		return err
 	}
-	times, err := s.times.all()
+	times, _, err := s.times.validBelow(s.end.Load(), math.MaxInt64)
 	if err != nil {
 		return err
 	}
-	lacksOffsets := len(entries) == 0 && s.size.Load() > 2*int64(interval)+blockSize
-	lacksTimes := len(times) == 0 && s.size.Load() > 0
+	if offsets < s.index.entries() || times < s.times.entries() {
+		return fmt.Errorf("%w: it has entries beyond offset %d", errIndex, s.end.Load())
+	}
+	lacksOffsets := offsets == 0 && s.size.Load() > 2*int64(interval)+blockSize
+	lacksTimes := times == 0 && s.size.Load() > 0
 	if lacksOffsets || lacksTimes {
 		return fmt.Errorf("%w: it is empty", errIndex)
 	}
-	if err := validIndex(entries, s.size.Load(), s.offsets()); err != nil {
-		return err
-	}
-	return validTimes(times, s.offsets())
+	return nil
 }
 
 // rebuildIndexes rebuilds the indexes of a full segment from its batches.
@@ -49,18 +52,15 @@ func (l *Log) rebuildIndexes(s *segment, reason string) error {
 	s.health.Lock()
 	defer s.health.Unlock()
 	l.logger().Warn().Str("file", s.file.name()).Str("reason", reason).Msg("rebuilding the indexes of a segment")
-	fresh := l.newSegment(s.base)
-	fresh.index.inMemory = true
-	fresh.times.inMemory = true
+	fresh := l.newSegmentInMemory(s.base)
 	if err := l.indexSegment(s, fresh); err != nil {
 		return err
 	}
 	fresh.noteTime()
-	s.maxTime.Store(fresh.maxTime.Load())
-	s.maxOffset.Store(fresh.maxOffset.Load())
+	s.setNewest(fresh.newest())
 	s.hasTimes.Store(true)
 	for _, x := range []struct{ old, new *index }{{&s.index, &fresh.index}, {&s.times, &fresh.times}} {
-		if err := x.old.replace(x.new.pending); err != nil {
+		if err := x.old.replace(x.new); err != nil {
 			return err
 		}
 	}

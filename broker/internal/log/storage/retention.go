@@ -78,13 +78,6 @@ func (l *Log) ExpireBefore(now time.Time, limit int64) error {
 // largestTimestamp returns the largest timestamp of a segment, or -1. The caller holds mu or
 // readMu.
 func (l *Log) largestTimestamp(s *segment) (int64, error) {
-	if !s.hasTimes.Load() {
-		if err := l.ensureIndexes(s); err != nil {
-			return -1, err
-		}
-		if err := l.loadTimes(s); err != nil {
-			return -1, err
-		}
-	}
-	return s.maxTime.Load(), nil
+	err := l.loadTimes(s)
+	return s.maxTime.Load(), err
 }

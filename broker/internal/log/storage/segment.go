@@ -106,8 +106,17 @@ func (l *Log) newSegment(base int64) *segment {
 	s.times.file = handleOf(timesSuffix)
 	s.times.entry = timeEntrySize
 	s.end.Store(base)
-	s.maxTime.Store(-1)
-	s.maxOffset.Store(-1)
+	s.setNewest(noEntry)
+	return s
+}
+
+// newSegmentInMemory returns a segment whose indexes are empty, and aren't written to their files.
+func (l *Log) newSegmentInMemory(base int64) *segment {
+	s := l.newSegment(base)
+	for _, x := range []*index{&s.index, &s.times} {
+		x.inMemory = true
+		x.reset()
+	}
 	return s
 }
 
@@ -167,9 +176,6 @@ func (s *segment) unpin() {
 		s.file.release()
 	}
 }
-
-// offsets returns the number of offsets in the segment.
-func (s *segment) offsets() int64 { return s.end.Load() - s.base }
 
 // fits reports whether the preallocated file has room for a write of the given size, plus the sync point.
 func (s *segment) fits(need int64) bool {
@@ -245,48 +251,37 @@ func (s *segment) note(b record.Batch, position int64, interval int) {
 	if s.firstTime < 0 {
 		s.firstTime = b.MaxTimestamp()
 	}
-	if t := b.MaxTimestamp(); t > s.maxTime.Load() {
-		s.maxTime.Store(t)
-		s.maxOffset.Store(b.LastOffset())
-	}
+	s.noteTimestamp(b)
 	if s.sinceIndex > interval {
-		var entry [indexEntrySize]byte
-		s.index.append(appendIndexEntry(entry[:0], int32(b.LastOffset()-s.base), int32(position)))
+		s.index.append(indexEntry{b.LastOffset(), position})
 		s.noteTime()
 		s.sinceIndex = 0
 	}
 	s.sinceIndex += b.Size()
 }
 
+// noteTimestamp updates the segment's largest timestamp with a batch.
+func (s *segment) noteTimestamp(b record.Batch) {
+	if t := b.MaxTimestamp(); t > s.maxTime.Load() {
+		s.setNewest(indexEntry{b.LastOffset(), t})
+	}
+}
+
+// newest returns the time index entry for the batch with the largest timestamp, or noEntry.
+func (s *segment) newest() indexEntry { return indexEntry{s.maxOffset.Load(), s.maxTime.Load()} }
+
+func (s *segment) setNewest(e indexEntry) {
+	s.maxTime.Store(e.value)
+	s.maxOffset.Store(e.offset)
+}
+
 // noteTime adds the largest timestamp so far to the time index, if it is new.
 func (s *segment) noteTime() {
-	if s.maxOffset.Load() < 0 {
-		return
+	newest, last := s.newest(), s.times.lastEntry()
+	if newest != noEntry && newest.value > last.value && newest.offset > last.offset {
+		s.times.append(newest)
 	}
-	var scratch [timeEntrySize]byte
-	if last := s.times.lastEntry(scratch[:0]); len(last) > 0 {
-		if timestamp, offset := timeEntry(last); timestamp >= s.maxTime.Load() || int64(offset) >= s.maxOffset.Load()-s.base {
-			return
-		}
-	}
-	s.times.append(appendTimeEntry(scratch[:0], s.maxTime.Load(), int32(s.maxOffset.Load()-s.base)))
 }
 
 // accepts reports whether an offset can be stored as an int32 relative to the segment's base offset.
 func (s *segment) accepts(last int64) bool { return last-s.base <= math.MaxInt32 }
-
-// lastIndexed searches the offset index for the last entry before those that satisfy after. An entry has the last
-// offset of a batch, and the position of that batch.
-func (s *segment) lastIndexed(after func(offset, position int64) bool) (offset, position int64, ok bool, err error) {
-	scratch := scratches.Get().(*[]byte)
-	defer scratches.Put(scratch)
-	entry, ok, err := s.index.search(*scratch, func(e []byte) bool {
-		relative, at := indexEntry(e)
-		return after(s.base+int64(relative), int64(at))
-	})
-	if err != nil || !ok {
-		return 0, 0, false, err
-	}
-	relative, at := indexEntry(entry)
-	return s.base + int64(relative), int64(at), true, nil
-}

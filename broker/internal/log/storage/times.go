@@ -11,30 +11,17 @@ import (
 // loadTimes reads the largest timestamp of a full segment from the last entry of its time index. It
 // compares the entry with its batch, because retention deletes segments by this timestamp.
 func (l *Log) loadTimes(s *segment) error {
-	for range 2 {
-		if s.hasTimes.Load() {
-			return nil
-		}
-		last := s.times.lastEntry(nil)
-		if len(last) == 0 {
-			s.hasTimes.Store(true)
-			return nil
-		}
-		timestamp, relative := timeEntry(last)
-		h, err := l.headerOf(s, s.base+int64(relative))
-		if err != nil {
-			return err
-		}
-		if h.MaxTimestamp() == timestamp && h.LastOffset() == s.base+int64(relative) {
-			s.maxTime.Store(timestamp)
-			s.maxOffset.Store(h.LastOffset())
-			s.hasTimes.Store(true)
-			return nil
-		}
-		if err := l.rebuildIndexes(s, "the last time index entry does not match its batch"); err != nil {
-			return err
-		}
+	if s.hasTimes.Load() {
+		return nil
 	}
+	h, err := l.indexedByTime(s, func(indexEntry) bool { return false })
+	if err != nil {
+		return err
+	}
+	if h != nil {
+		s.setNewest(indexEntry{h.LastOffset(), h.MaxTimestamp()})
+	}
+	s.hasTimes.Store(true)
 	return nil
 }
 
@@ -113,9 +100,6 @@ func (l *Log) OffsetForTimestamp(at int64) (offset, timestamp int64, epoch int32
 
 // findTime searches one segment for the first record at or after both the given offset and the given time.
 func (l *Log) findTime(s *segment, from, at int64) (timed, error) {
-	if err := l.ensureIndexes(s); err != nil {
-		return noRecord, err
-	}
 	start, err := l.startOfTime(s, from, at)
 	if err != nil {
 		return noRecord, err
@@ -140,7 +124,7 @@ func (l *Log) findTime(s *segment, from, at int64) (timed, error) {
 // startOfTime returns the offset at which to start a search by time. All records that it skips are older than the
 // target.
 func (l *Log) startOfTime(s *segment, from, at int64) (int64, error) {
-	h, err := l.indexedByTime(s, func(timestamp, _ int64) bool { return timestamp >= at })
+	h, err := l.indexedByTime(s, func(e indexEntry) bool { return e.value >= at })
 	if h == nil {
 		return from, err
 	}
@@ -150,27 +134,20 @@ func (l *Log) startOfTime(s *segment, from, at int64) (int64, error) {
 // indexedByTime finds the last time index entry that doesn't satisfy the predicate, and returns its batch's header.
 // That batch has a larger timestamp than any earlier batch in the segment. The result is nil if there is no such
 // entry, or if the entry doesn't match its batch.
-func (l *Log) indexedByTime(s *segment, after func(timestamp, offset int64) bool) (record.Batch, error) {
+func (l *Log) indexedByTime(s *segment, after func(indexEntry) bool) (record.Batch, error) {
+	if err := l.ensureIndexes(s); err != nil {
+		return nil, err
+	}
 	for range 2 {
-		scratch := scratches.Get().(*[]byte)
-		entry, ok, err := s.times.search(*scratch, func(e []byte) bool {
-			timestamp, relative := timeEntry(e)
-			return after(timestamp, s.base+int64(relative))
-		})
-		timestamp := int64(0)
-		relative := int32(0)
-		if ok {
-			timestamp, relative = timeEntry(entry)
-		}
-		scratches.Put(scratch)
-		if err != nil || !ok {
+		e, err := s.times.search(after)
+		if err != nil || e == noEntry {
 			return nil, err
 		}
-		h, err := l.headerOf(s, s.base+int64(relative))
+		h, err := l.headerOf(s, e.offset)
 		if err != nil {
 			return nil, err
 		}
-		if h.MaxTimestamp() == timestamp && h.LastOffset() == s.base+int64(relative) {
+		if h.MaxTimestamp() == e.value && h.LastOffset() == e.offset {
 			return h, nil
 		}
 		if s == l.active() {

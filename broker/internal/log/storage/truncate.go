@@ -8,6 +8,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // TruncateTo durably removes all records at or after offset. It removes the whole batch that contains offset, so the
@@ -91,12 +92,18 @@ func (l *Log) truncate(offset int64, keep string) error {
 // removeActive removes the last segment, and makes the one before it the active one.
 func (l *Log) removeActive(keep string) error {
 	base := l.active().base
+	previous := l.segments[len(l.segments)-2]
+	// Check its indexes while it is still a full segment, because only those are rebuilt.
+	if err := l.loadTimes(previous); err != nil {
+		return err
+	}
 	if err := l.removeLast(keep); err != nil {
 		return err
 	}
 	l.end.Store(base)
 	l.setSynced(min(l.settled, base))
-	return l.reopen(l.active())
+	previous.created = l.env.Now().UnixMilli()
+	return l.loadAborted(previous)
 }
 
 // removeLast durably removes the last segment. If keep names a directory, the segment's file is moved there instead.
@@ -114,32 +121,6 @@ func (l *Log) removeLast(keep string) error {
 	}
 	l.segments = l.segments[:len(l.segments)-1]
 	return nil
-}
-
-// reopen makes a full segment the active one.
-func (l *Log) reopen(s *segment) error {
-	if err := l.ensureIndexes(s); err != nil {
-		return err
-	}
-	if err := l.loadTimes(s); err != nil {
-		return err
-	}
-	s.created = l.env.Now().UnixMilli()
-	f, err := s.file.acquire()
-	if err != nil {
-		return err
-	}
-	defer s.file.release()
-	if s.size.Load() > 0 {
-		w := windowOn(f)
-		defer windows.Put(w)
-		first, err := w.header(0, s.size.Load())
-		if err != nil {
-			return l.unreadable(s, 0, s.base, err)
-		}
-		s.firstTime = first.MaxTimestamp()
-	}
-	return l.loadAborted(s)
 }
 
 // boundary returns the position of the batch that contains offset, and the end offset of the batch
@@ -211,16 +192,13 @@ func (l *Log) truncateActive(position, end int64) error {
 
 // truncateDerived truncates everything that is derived from the batches.
 func (l *Log) truncateDerived(s *segment, f io.ReaderAt, end int64) error {
-	s.maxTime.Store(-1)
-	s.maxOffset.Store(-1)
 	s.sinceIndex = 0
-	s.firstTime = -1
 	if end == s.base {
 		if err := l.discardIndexes(s); err != nil {
 			return err
 		}
 	} else if _, err := l.positionOf(s, f, end, s.size.Load()); err == nil {
-		if err := l.noteLastTimes(s, f); err != nil {
+		if err := l.noteLastTimes(s); err != nil {
 			return err
 		}
 	} else {
@@ -245,26 +223,11 @@ func (l *Log) truncateDerived(s *segment, f io.ReaderAt, end int64) error {
 
 // noteLastTimes finds the largest timestamp of the batches after the last index entry, which the
 // time index does not cover.
-func (l *Log) noteLastTimes(s *segment, f io.ReaderAt) error {
-	position := int64(0)
-	if last := s.index.lastEntry(nil); len(last) > 0 {
-		_, at := indexEntry(last)
-		position = int64(at)
-	}
-	w := windowOn(f)
-	defer windows.Put(w)
-	for size := s.size.Load(); position < size; {
-		h, err := w.header(position, size)
-		if err != nil {
-			return l.unreadable(s, position, s.end.Load(), err)
-		}
-		if t := h.MaxTimestamp(); t > s.maxTime.Load() {
-			s.maxTime.Store(t)
-			s.maxOffset.Store(h.LastOffset())
-		}
-		position += int64(h.Size())
-	}
-	return nil
+func (l *Log) noteLastTimes(s *segment) error {
+	return l.eachHeader(s, s.index.lastEntry().offset, func(h record.Batch, _ int64) (bool, error) {
+		s.noteTimestamp(h)
+		return true, nil
+	})
 }
 
 // removeSnapshots removes the producer snapshots with from < offset < to. The removal is durable, because a snapshot
