@@ -88,23 +88,20 @@ func (l *Log) loadAborted(s *segment) error {
 	if s.abortedKnown {
 		return nil
 	}
-	data, err := vfs.ReadSmallFile(&l.fs, l.path(segmentName(s.base, abortedSuffix)), snapshotLimit)
-	if err == nil {
-		s.aborted, err = decodeAborted(data)
-	}
-	switch missing := errors.Is(err, fs.ErrNotExist); {
-	case missing && s.size.Load() == 0: // nothing to rebuild for an empty segment; the next checkpoint writes the file
+	list, invalid, err := decodeFile(&l.fs, l.path(segmentName(s.base, abortedSuffix)), snapshotLimit, decodeAborted)
+	s.aborted = list
+	switch {
+	case errors.Is(invalid, fs.ErrNotExist) && s.size.Load() == 0: // nothing to rebuild for an empty segment; the next checkpoint writes the file
 		s.abortedDirty = true
-		err = nil
-	case missing, errors.Is(err, errAborted), errors.Is(err, vfs.ErrTooLarge):
-		l.logger().Warn().Err(err).Int64("segment", s.base).Msg("rebuilding the index of aborted transactions from the batches")
+	case invalid != nil:
+		l.logger().Warn().Err(invalid).Int64("segment", s.base).Msg("rebuilding the index of aborted transactions from the batches")
 		err = l.remakeAborted(s)
 	}
 	s.abortedKnown = err == nil
 	return err
 }
 
-// remakeAborted rebuilds the transaction index of a segment: it restores the producers at the start
+// remakeAborted fills the empty transaction index of a segment: it restores the producers at the start
 // of the segment and replays its batches. The caller holds mu.
 func (l *Log) remakeAborted(s *segment) error {
 	own := l.producers
@@ -113,7 +110,6 @@ func (l *Log) remakeAborted(s *segment) error {
 	if err := l.restoreProducers(s, s.base); err != nil {
 		return err
 	}
-	s.aborted = nil
 	err := l.scanSegment(s, func(b record.Batch, _ int64) error {
 		done, ended, err := l.replayProducer(b)
 		if ended && done.aborted {

@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"strconv"
-
-	"github.com/leatlog/leat/broker/internal/log/vfs"
 )
 
 // Checkpoint files have Kafka's format: lines with the version, the number of entries, and the
@@ -83,24 +80,33 @@ func parseField(fields [][]byte, i int) (int64, error) {
 // encodeOffset encodes a checkpoint that holds one partition's offset. Unlike in Kafka, the entry ends with a
 // CRC-32C. Otherwise a flipped bit could move the start offset past the end of the log, which would empty the log.
 func encodeOffset(topic string, partition int32, offset int64) []byte {
-	entry := fmt.Sprintf("%s %d %d", topic, partition, offset)
-	return fmt.Appendf(checkpointHeader(1), "%s %s\n", entry, sumOf(entry))
+	return appendChecked(checkpointHeader(1), "%s %d %d", topic, partition, offset)
 }
 
 func sumOf(entry string) string {
 	return fmt.Sprintf("crc=%08x", crc32.Checksum([]byte(entry), castagnoli))
 }
 
-// checkedEntry returns the first n fields of a line, which must be followed by their checksum.
-func checkedEntry(fields [][]byte, n int) (string, error) {
+// appendChecked appends a line with an entry and its checksum.
+func appendChecked(dst []byte, format string, values ...any) []byte {
+	entry := fmt.Sprintf(format, values...)
+	return fmt.Appendf(dst, "%s %s\n", entry, sumOf(entry))
+}
+
+// scanChecked decodes the fields of a line that appendChecked wrote. values has a pointer for each field of the entry.
+func scanChecked(fields [][]byte, format string, values ...any) error {
+	n := len(values)
 	if len(fields) != n+1 {
-		return "", fmt.Errorf("%w: %d fields and a checksum expected", errCheckpoint, n)
+		return fmt.Errorf("%w: %d fields and a checksum expected", errCheckpoint, n)
 	}
 	entry := string(bytes.Join(fields[:n], []byte{' '}))
 	if string(fields[n]) != sumOf(entry) {
-		return "", fmt.Errorf("%w: %.40q is not the checksum", errCheckpoint, fields[n])
+		return fmt.Errorf("%w: %.40q is not the checksum", errCheckpoint, fields[n])
 	}
-	return entry, nil
+	if _, err := fmt.Sscanf(entry, format, values...); err != nil {
+		return fmt.Errorf("%w: %w", errCheckpoint, err)
+	}
+	return nil
 }
 
 // decodeOffset returns the offset in a single-entry checkpoint. It ignores the topic and partition, which are implied
@@ -112,13 +118,8 @@ func decodeOffset(data []byte) (int64, error) {
 		if found {
 			return fmt.Errorf("%w: one entry expected", errCheckpoint)
 		}
-		_, err := checkedEntry(fields, 3)
-		if err != nil {
-			return err
-		}
-		offset, err = parseField(fields, 2)
 		found = true
-		return err
+		return scanChecked(fields, "%s %s %d", new(string), new(string), &offset)
 	})
 	if err == nil && (!found || offset < 0) {
 		err = fmt.Errorf("%w: no offset", errCheckpoint)
@@ -126,25 +127,13 @@ func decodeOffset(data []byte) (int64, error) {
 	return offset, err
 }
 
-// readOffset reads one of the log's offset checkpoints. It returns false if the file is missing or damaged. An I/O
-// error is returned as an error, because the file may well hold a valid offset.
-func (l *Log) readOffset(name string) (int64, bool, error) {
-	data, err := vfs.ReadSmallFile(&l.fs, l.path(name), checkpointLimit)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return 0, false, nil
-	case err != nil && !errors.Is(err, vfs.ErrTooLarge):
-		return 0, false, err
+// readOffset reads one of the log's offset checkpoints, as decodeFile does. The offset is 0 if the file is invalid.
+func (l *Log) readOffset(name string) (offset int64, invalid, err error) {
+	offset, invalid, err = decodeFile(&l.fs, l.path(name), checkpointLimit, decodeOffset)
+	if isDamaged(invalid) {
+		l.logger().Warn().Err(invalid).Str("file", name).Msg("ignoring a damaged offset checkpoint")
 	}
-	offset := int64(0)
-	if err == nil {
-		offset, err = decodeOffset(data)
-	}
-	if err != nil {
-		l.logger().Warn().Err(err).Str("file", name).Msg("ignoring a damaged offset checkpoint")
-		return 0, false, nil
-	}
-	return offset, true, nil
+	return offset, invalid, err
 }
 
 // writeOffset writes one of the log's offset checkpoints. If durably is true, it syncs the file and the directory.

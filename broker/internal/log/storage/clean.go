@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"time"
 )
 
@@ -157,15 +156,15 @@ func (l *Log) lowerCleaned(offset int64) error {
 
 func (l *Log) loadCleaned() error {
 	l.cleanedTo = -1
-	offset, ok, err := l.readOffset(cleanerCheckpointName)
+	offset, invalid, err := l.readOffset(cleanerCheckpointName)
 	if err != nil {
 		return err
 	}
-	if ok {
+	if invalid == nil {
 		l.cleanedTo = offset
 		l.compactedBelow.Store(offset)
 		l.gaps.Store(true)
-	} else if _, err := l.fs.Stat(l.path(cleanerCheckpointName)); !errors.Is(err, fs.ErrNotExist) {
+	} else if isDamaged(invalid) {
 		l.gaps.Store(true) // the checkpoint is damaged, so assume gaps and compact everything again
 	}
 	return nil

@@ -3,7 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 
@@ -157,10 +156,8 @@ func (l *Log) renameLocked(s *segment, suffix string) error {
 // settleDerived removes the stale indexes of a group's first segment. If rename is true, it also moves the new
 // transaction index into place.
 func (l *Log) settleDerived(base int64, rename bool) error {
-	for _, suffix := range []string{indexSuffix, timesSuffix} {
-		if err := l.fs.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
+	if err := l.remove(segmentName(base, indexSuffix), segmentName(base, timesSuffix)); err != nil {
+		return err
 	}
 	if rename {
 		aborted := l.path(segmentName(base, abortedSuffix))
@@ -201,7 +198,7 @@ func (l *Log) finishSwaps(names []string) ([]string, error) {
 			continue
 		}
 		changed = true
-		if err := l.fs.Remove(l.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.remove(name); err != nil {
 			return nil, err
 		}
 	}

@@ -40,7 +40,7 @@ func (l *Log) closeDurably() error {
 	if l.Damaged() != nil || l.end.Load() != l.settled || !l.needsCheckpointLocked() {
 		return nil
 	}
-	err := l.checkpoint(true)
+	err := l.checkpoint()
 	if err == nil {
 		err = l.trimActive(true)
 	}

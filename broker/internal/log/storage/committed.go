@@ -2,7 +2,6 @@ package storage
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"path"
 
@@ -28,8 +27,7 @@ func (d *Directory) WriteCommitted(list []Committed) error {
 	}
 	data := checkpointHeader(len(list))
 	for _, c := range list {
-		entry := fmt.Sprintf("%s %d %d %x", c.Topic, c.Partition, c.Offset, c.TopicID)
-		data = fmt.Appendf(data, "%s %s\n", entry, sumOf(entry))
+		data = appendChecked(data, "%s %d %d %x", c.Topic, c.Partition, c.Offset, c.TopicID)
 	}
 	return vfs.ReplaceFile(d.env.FS, d.root, committedName, data)
 }
@@ -40,14 +38,10 @@ func (d *Directory) ReadCommitted() (list []Committed) {
 	data, err := vfs.ReadSmallFile(d.env.FS, path.Join(d.root, committedName), checkpointLimit)
 	if err == nil {
 		err = parseCheckpoint(data, func(fields [][]byte) error {
-			entry, err := checkedEntry(fields, 4)
-			if err != nil {
-				return err
-			}
 			var c Committed
 			var id []byte
-			if _, err := fmt.Sscanf(entry, "%s %d %d %x", &c.Topic, &c.Partition, &c.Offset, &id); err != nil {
-				return fmt.Errorf("%w: %w", errCheckpoint, err)
+			if err := scanChecked(fields, "%s %d %d %x", &c.Topic, &c.Partition, &c.Offset, &id); err != nil {
+				return err
 			}
 			copy(c.TopicID[:], id)
 			list = append(list, c)

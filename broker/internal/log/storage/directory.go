@@ -289,11 +289,7 @@ func (d *Directory) wasSynced(dir string) bool {
 		return true
 	}
 	defer f.Close()
-	size, err := f.Size()
-	if err != nil {
-		return true
-	}
-	point, hasSyncPoint, err := (&segment{base: bases[0]}).readSyncPoint(f, size)
+	point, hasSyncPoint, err := (&segment{base: bases[0]}).readSyncPoint(f)
 	return err != nil || (hasSyncPoint && point.offset > bases[0])
 }
 

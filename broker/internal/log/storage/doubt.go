@@ -2,7 +2,6 @@ package storage
 
 import (
 	"errors"
-	"io/fs"
 	"sync/atomic"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
@@ -44,14 +43,6 @@ func (l *Log) readIncomplete() (reason, err error) {
 	return errors.New(string(text)), nil
 }
 
-// removeFinding removes a marker file, if it exists.
-func (l *Log) removeFinding(name string) error {
-	if err := l.fs.Remove(l.path(name)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
-
 // Doubt marks the log as possibly missing acknowledged records. It does nothing for a standalone log such as the
 // metadata log, whose length package quorum checks itself.
 func (l *Log) Doubt() error { return l.mark(&l.doubtful, doubtfulName) }
@@ -78,7 +69,7 @@ func (l *Log) Trust() error {
 	if !l.doubtful.Swap(false) || l.closed {
 		return nil
 	}
-	return l.removeFinding(doubtfulName) // no sync needed: if a crash restores the file, the log is just compared again
+	return l.remove(doubtfulName) // no sync needed: if a crash restores the file, the log is just compared again
 }
 
 // Reached returns the offset that the log is known to have reached. That is EndOffset, unless damage hides

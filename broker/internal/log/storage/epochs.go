@@ -138,8 +138,5 @@ func decodeEpochs(data []byte) ([]epochEntry, error) {
 		entries = append(entries, entry)
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return entries, nil
+	return entries, err
 }

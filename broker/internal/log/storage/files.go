@@ -211,3 +211,32 @@ func writeFile(disk vfs.FS, dir, name string, data []byte, durably bool) error {
 	}
 	return vfs.WriteFile(disk, path.Join(dir, name), data, false)
 }
+
+// decodeFile reads and decodes a small file. If the file is missing or damaged, it returns the zero value, and invalid says
+// why. An I/O error is returned in err instead, because the file may well be valid.
+func decodeFile[T any](disk vfs.FS, name string, limit int64, decode func([]byte) (T, error)) (value T, invalid, err error) {
+	data, err := vfs.ReadSmallFile(disk, name, limit)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, vfs.ErrTooLarge) {
+		return value, err, nil
+	} else if err != nil {
+		return value, nil, err
+	}
+	decoded, invalid := decode(data)
+	if invalid != nil {
+		return value, invalid, nil
+	}
+	return decoded, nil, nil
+}
+
+// isDamaged reports whether decodeFile has found a file that exists, but is invalid.
+func isDamaged(invalid error) bool { return invalid != nil && !errors.Is(invalid, fs.ErrNotExist) }
+
+// remove removes those of the log's named files that exist, in order.
+func (l *Log) remove(names ...string) error {
+	for _, name := range names {
+		if err := l.fs.Remove(l.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}

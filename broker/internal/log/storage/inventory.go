@@ -26,8 +26,7 @@ func (l *Log) inventory() []byte {
 	full := l.segments[:len(l.segments)-1]
 	data := checkpointHeader(len(full))
 	for _, s := range full {
-		entry := fmt.Sprintf("%d %d", s.base, s.size.Load())
-		data = fmt.Appendf(data, "%s %s\n", entry, sumOf(entry))
+		data = appendChecked(data, "%d %d", s.base, s.size.Load())
 	}
 	return data
 }
@@ -57,14 +56,14 @@ func (l *Log) dropInventory() error {
 // checkInventory returns the segments that are missing or too short. first is the base offset of the first segment on
 // disk. found is false if there is no valid inventory file.
 func (l *Log) checkInventory(first int64) (lost []*DamageError, found bool, err error) {
-	start, hasStart, err := l.readOffset(logStartName)
+	start, invalid, err := l.readOffset(logStartName)
 	if err != nil {
 		return nil, false, err
 	}
 	lost, found, err = l.checkListed(start)
 	// The start offset is always saved before segments are removed, so a gap between it and the first segment is a loss.
 	alreadyReported := len(lost) != 0 && lost[0].Offset <= start
-	if hasStart && first > start && !alreadyReported {
+	if invalid == nil && first > start && !alreadyReported {
 		lost = slices.Insert(lost, 0, &DamageError{File: l.dir, Offset: start, Err: errors.New("the first segment is missing")})
 	}
 	return lost, found, err
@@ -81,10 +80,7 @@ func (l *Log) checkListed(start int64) (lost []*DamageError, found bool, err err
 	var list []listed
 	if parseCheckpoint(data, func(fields [][]byte) error {
 		var s listed
-		entry, err := checkedEntry(fields, 2)
-		if err == nil {
-			_, err = fmt.Sscanf(entry, "%d %d", &s.base, &s.size)
-		}
+		err := scanChecked(fields, "%d %d", &s.base, &s.size)
 		list = append(list, s)
 		return err
 	}) != nil {
@@ -146,7 +142,7 @@ func (l *Log) AcceptLoss() error {
 	if err := l.writeOffset(logStartName, l.start.Load(), true); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
-	return errors.Join(l.takeInventory(), l.removeFinding(unprovenName))
+	return errors.Join(l.takeInventory(), l.remove(unprovenName))
 }
 
 // gapMayHideSegment reports whether a segment that is missing between two others would look like a gap left by compaction.

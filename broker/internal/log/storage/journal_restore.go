@@ -196,15 +196,11 @@ func (r *restoring) restoreSegment(s *segment, entries []journaled, found *findi
 		return err
 	}
 	defer f.Close()
-	size, err := f.Size()
+	point, hasSyncPoint, err := s.readSyncPoint(f)
 	if err != nil {
 		return err
 	}
-	point, hasSyncPoint, err := s.readSyncPoint(f, size)
-	if err != nil {
-		return err
-	}
-	target := restoreTarget{file: f, size: size, valid: -1}
+	target := restoreTarget{file: f, size: s.allocated, valid: -1}
 	position, end := point.position, max(point.offset, s.base) // the log may have been synced later than the journal
 	for i := range entries {
 		e := &entries[i]
@@ -225,9 +221,8 @@ func (r *restoring) restoreSegment(s *segment, entries []journaled, found *findi
 		}
 		position, end = max(position, e.position+e.size), max(end, e.end)
 	}
-	s.allocated = size
-	if !hasSyncPoint || position > size-syncPointSize {
-		s.allocated = roundUp(max(size, position) + syncPointSize)
+	if !hasSyncPoint || position > s.allocated-syncPointSize {
+		s.allocated = roundUp(max(s.allocated, position) + syncPointSize)
 	}
 	s.hasSyncPoint = true
 	if err := s.writeSyncPoint(f, position, end); err != nil && !errors.Is(err, vfs.ErrNoSpace) {

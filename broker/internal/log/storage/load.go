@@ -193,20 +193,12 @@ func newestSnapshot(snapshots []int64) int64 {
 }
 
 func (l *Log) loadEpochs() error {
-	data, err := vfs.ReadSmallFile(&l.fs, l.path(epochCheckpointName), checkpointLimit)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil && !errors.Is(err, vfs.ErrTooLarge):
-		return err
+	entries, invalid, err := decodeFile(&l.fs, l.path(epochCheckpointName), checkpointLimit, decodeEpochs)
+	if isDamaged(invalid) {
+		l.logger().Warn().Err(invalid).Msg("the history of leader epochs is damaged: reading it from the batches")
 	}
-	if err == nil {
-		l.epochs.entries, err = decodeEpochs(data)
-	}
-	if err != nil {
-		l.logger().Warn().Err(err).Msg("the history of leader epochs is damaged: reading it from the batches")
-	}
-	return nil
+	l.epochs.entries = entries
+	return err
 }
 
 // remakeEpochs rebuilds the leader epoch history from the batches if its checkpoint has been lost. Without the
@@ -308,16 +300,14 @@ func (l *Log) restoreProducers(s *segment, offset int64) error {
 	snapshots = slices.DeleteFunc(snapshots, func(at int64) bool { return at < from || at > offset })
 	for _, at := range slices.Backward(snapshots) {
 		name := segmentName(at, snapshotSuffix)
-		data, err := vfs.ReadSmallFile(&l.fs, l.path(name), snapshotLimit)
+		list, invalid, err := decodeFile(&l.fs, l.path(name), snapshotLimit, decodeSnapshot)
 		switch {
-		case errors.Is(err, fs.ErrNotExist):
-			continue
-		case err != nil && !errors.Is(err, vfs.ErrTooLarge):
+		case err != nil:
 			return err
-		}
-		list, err := decodeSnapshot(data) // empty if the file is too large
-		if err != nil {
-			l.logger().Warn().Err(err).Int64("offset", at).Msg("ignoring a damaged producer snapshot: using its copy, or an older snapshot and the log")
+		case errors.Is(invalid, fs.ErrNotExist):
+			continue
+		case invalid != nil:
+			l.logger().Warn().Err(invalid).Int64("offset", at).Msg("ignoring a damaged producer snapshot: using its copy, or an older snapshot and the log")
 			spare, _ := vfs.ReadSmallFile(&l.fs, l.path(spareName), snapshotLimit) // a failed read won't decode either
 			if list, err = decodeSnapshot(bytes.TrimPrefix(spare, []byte(name))); err != nil {
 				continue
@@ -391,11 +381,11 @@ func (l *Log) pruneSnapshots(snapshots []int64) error {
 	l.snapshotAt = max(newest, min(l.snapshotAt, end))
 	beyond := false
 	for _, at := range snapshots {
-		_, atBase := slices.BinarySearchFunc(l.segments, at, func(s *segment, at int64) int { return int(min(max(s.base-at, -1), 1)) })
+		atBase := l.segments[l.segmentOf(at)].base == at
 		if at == newest || (atBase && at <= end) {
 			continue
 		}
-		if err := l.fs.Remove(l.path(segmentName(at, snapshotSuffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.remove(segmentName(at, snapshotSuffix)); err != nil {
 			return err
 		}
 		beyond = beyond || at > end

@@ -177,19 +177,11 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 		return err
 	}
 	defer s.file.release()
-	r := recovery{durable: s.base, offset: s.base}
-	r.fileSize, err = f.Size()
+	point, hasSyncPoint, err := s.readSyncPoint(f)
 	if err != nil {
 		return err
 	}
-	s.allocated = r.fileSize
-	if point, ok, err := s.readSyncPoint(f, r.fileSize); err != nil {
-		return err
-	} else if ok {
-		r.durable = max(point.offset, r.durable)
-		r.durableSize = point.position
-		r.hasSyncPoint = true
-	}
+	r := recovery{fileSize: s.allocated, hasSyncPoint: hasSyncPoint, durable: max(point.offset, s.base), durableSize: point.position, offset: s.base}
 	if err := l.skipToRecoveryPoint(s, f, &r); err != nil {
 		return err
 	}
@@ -208,9 +200,9 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 	// reused after a reset.
 	l.unnamed = len(l.segments) == 1 && r.durable == s.base
 	size, end := s.size.Load(), s.end.Load()
+	l.end.Store(end)
+	l.setSynced(end)
 	if size < r.durableSize || end < r.durable || incomplete != nil {
-		l.end.Store(end)
-		l.setSynced(end)
 		l.damaged(s, size, end, cmp.Or(incomplete, r.bad, errors.New("the file is shorter than its synced part")))
 		// Find out how far the log once reached. The sync point may be one sync behind, so scan past it for more batches that
 		// may have been acknowledged.
@@ -226,8 +218,6 @@ func (l *Log) recoverLast(s *segment, incomplete error) error {
 			return err
 		}
 	}
-	l.end.Store(end)
-	l.setSynced(end)
 	return l.settle(s, f, &r)
 }
 
@@ -361,7 +351,7 @@ func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
 		}
 		return nil // the existing sync point is older, but correct
 	}
-	if r.bad != nil && !r.tailIsBlank(f, size) {
+	if r.bad != nil && !isBlank(f, size, min(r.fileSize-size, record.HeaderSize)) {
 		l.logger().Warn().Err(r.bad).Int64("offset", end).Int64("position", size).
 			Msg("removed the incomplete end of the log after a crash. " + doubtAdvice)
 		if err := l.Doubt(); err != nil {
@@ -369,7 +359,7 @@ func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
 		}
 	}
 	// Trimming removes the sync point, so first record what is durable in the recovery point.
-	if err := l.checkpoint(true); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
+	if err := l.checkpoint(); err != nil && !errors.Is(err, vfs.ErrNoSpace) {
 		return err
 	}
 	return s.trim(f, true)
@@ -379,29 +369,20 @@ func (l *Log) settle(s *segment, f vfs.File, r *recovery) error {
 // sync point. Otherwise it must be cut off: a later recovery could read its bytes as batches.
 func (r *recovery) keepTail(f io.ReaderAt, size int64) bool {
 	blank := r.fileSize - syncPointSize - size
-	if !r.hasSyncPoint || blank < 0 || blank > 4*scanBytes {
-		return false
-	}
-	scratch := scanBuffers.Get().(*[]byte)
-	defer scanBuffers.Put(scratch)
-	for blank > 0 {
-		b := (*scratch)[:min(blank, scanBytes)]
-		if vfs.ReadFull(f, b, size) != nil {
-			return false
-		}
-		if slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {
-			return false
-		}
-		size += int64(len(b))
-		blank -= int64(len(b))
-	}
-	return true
+	return r.hasSyncPoint && blank >= 0 && blank <= 4*scanBytes && isBlank(f, size, blank)
 }
 
-// tailIsBlank reports whether the first bytes after the last batch are zero, as in an unused tail.
-func (r *recovery) tailIsBlank(f io.ReaderAt, size int64) bool {
-	b := make([]byte, min(r.fileSize-size, record.HeaderSize))
-	return vfs.ReadFull(f, b, size) == nil && len(bytes.Trim(b, "\x00")) == 0
+// isBlank reports whether a range of a file is readable and has only zeros, as an unused tail does.
+func isBlank(f io.ReaderAt, position, length int64) bool {
+	scratch := scanBuffers.Get().(*[]byte)
+	defer scanBuffers.Put(scratch)
+	for end := position + length; position < end; position += scanBytes {
+		b := (*scratch)[:min(end-position, scanBytes)]
+		if vfs.ReadFull(f, b, position) != nil || len(bytes.TrimLeft(b, "\x00")) > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // rewrite reads a range of a file and writes it back, which marks its pages dirty.
@@ -421,24 +402,20 @@ func rewrite(f vfs.File, from, to int64) error {
 	return nil
 }
 
-// checkpoint writes the indexes, the producer snapshot and the epochs. If durably is true, it also syncs them and
-// moves the recovery point to the end of the log, which must already be synced. The caller holds mu or has the only
-// reference to the log.
-func (l *Log) checkpoint(durably bool) error {
-	if err := l.persistDerived(l.active(), durably); err != nil {
+// checkpoint durably writes the indexes, the producer snapshot and the epochs. It then moves the recovery point to the end
+// of the log, which must already be synced. The caller holds mu or has the only reference to the log.
+func (l *Log) checkpoint() error {
+	if err := l.persistDerived(l.active(), true); err != nil {
 		return err
 	}
-	if durably {
-		// A recovery point implies that the log has been synced, so its directory entries must be durable first.
-		if err := l.settleNames(); err != nil {
-			return err
-		}
-		if err := l.fs.SyncDir(l.dir); err != nil {
-			return err
-		}
-		return l.setRecoveryPoint(l.end.Load(), true)
+	// A recovery point implies that the log has been synced, so its directory entries must be durable first.
+	if err := l.settleNames(); err != nil {
+		return err
 	}
-	return nil
+	if err := l.fs.SyncDir(l.dir); err != nil {
+		return err
+	}
+	return l.setRecoveryPoint(l.end.Load(), true)
 }
 
 func (l *Log) setRecoveryPoint(offset int64, durably bool) error {

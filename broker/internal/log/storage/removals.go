@@ -1,11 +1,6 @@
 package storage
 
-import (
-	"errors"
-	"io/fs"
-
-	"github.com/leatlog/leat/internal/kafka/record"
-)
+import "github.com/leatlog/leat/internal/kafka/record"
 
 // Removals describes the tombstones and transaction markers that compaction has removed from a log.
 //
@@ -47,15 +42,10 @@ func lacksRecords(b record.Batch, next int64) bool {
 // loadRemoved reads the removal checkpoint. If the file is damaged, it assumes that tombstones may be missing
 // anywhere in the log. Call it after recovery.
 func (l *Log) loadRemoved() error {
-	below, ok, err := l.readOffset(removalCheckpointName)
-	if err != nil {
-		return err
-	}
-	if !ok {
-		if _, err := l.fs.Stat(l.path(removalCheckpointName)); !errors.Is(err, fs.ErrNotExist) {
-			below = l.end.Load()
-		}
+	below, invalid, err := l.readOffset(removalCheckpointName)
+	if isDamaged(invalid) {
+		below = l.end.Load()
 	}
 	l.removedBelow.Store(below)
-	return nil
+	return err
 }

@@ -1,9 +1,7 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"slices"
 	"strconv"
@@ -124,10 +122,8 @@ func (l *Log) newSegmentInMemory(base int64) *segment {
 func (l *Log) createSegment(base int64, durably bool) (*segment, error) {
 	s := l.newSegment(base)
 	// Remove any files left behind by a failed attempt or a log reset.
-	for _, suffix := range []string{logSuffix, indexSuffix, timesSuffix, abortedSuffix} {
-		if err := l.fs.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("storage: create segment: %w", err)
-		}
+	if err := l.removeSegmentFiles(base); err != nil {
+		return nil, fmt.Errorf("storage: create segment: %w", err)
 	}
 	f, err := l.fs.Create(s.file.name())
 	if err != nil {
@@ -212,17 +208,18 @@ func (s *segment) writeSyncPoint(f vfs.File, position, offset int64) error {
 	return err
 }
 
-// readSyncPoint returns the sync point at the end of the file, or false if there is none. An I/O error is not treated
-// as a missing sync point, because that would make damage look like a torn write.
-func (s *segment) readSyncPoint(f vfs.File, fileSize int64) (syncPoint, bool, error) {
-	if fileSize < syncPointSize {
-		return syncPoint{}, false, nil
+// readSyncPoint sets s.allocated to the file's size. It returns the sync point at the end of the file, or false if there is
+// none. An I/O error is not treated as a missing sync point, because that would make damage look like a torn write.
+func (s *segment) readSyncPoint(f vfs.File) (point syncPoint, ok bool, err error) {
+	s.allocated, err = f.Size()
+	if err != nil || s.allocated < syncPointSize {
+		return syncPoint{}, false, err
 	}
 	var b [syncPointSize]byte
-	if err := vfs.ReadFull(f, b[:], fileSize-syncPointSize); err != nil {
+	if err := vfs.ReadFull(f, b[:], s.allocated-syncPointSize); err != nil {
 		return syncPoint{}, false, fmt.Errorf("storage: read the sync point of %s: %w", s.file.name(), err)
 	}
-	point, ok := decodeSyncPoint(b[:], s.base, fileSize)
+	point, ok = decodeSyncPoint(b[:], s.base, s.allocated)
 	return point, ok, nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
@@ -347,10 +346,7 @@ func (l *Log) restartAt(offset int64, keep string) error {
 	}
 	l.epochs = epochs{dirty: true}
 	l.producers.clear()
-	if err := l.fs.Remove(l.path(epochCheckpointName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := errors.Join(l.removeFinding(incompleteName), l.removeFinding(unprovenName)); err != nil {
+	if err := l.remove(epochCheckpointName, incompleteName, unprovenName); err != nil {
 		return err
 	}
 	l.hiddenEnd = 0
@@ -437,10 +433,5 @@ func (l *Log) startAt(offset int64) error {
 // removeSegmentFiles removes a segment's files. The .log file goes last, so that after a crash, recovery still finds
 // the segment and can finish the job.
 func (l *Log) removeSegmentFiles(base int64) error {
-	for _, suffix := range []string{indexSuffix, timesSuffix, abortedSuffix, logSuffix} {
-		if err := l.fs.Remove(l.path(segmentName(base, suffix))); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	return nil
+	return l.remove(segmentName(base, indexSuffix), segmentName(base, timesSuffix), segmentName(base, abortedSuffix), segmentName(base, logSuffix))
 }
