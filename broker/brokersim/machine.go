@@ -221,7 +221,7 @@ func (p *process) start() error {
 	}
 	disk := vfs.NewWatched(faulty)
 	directory, err := storage.OpenDirectory(storage.Env{FS: disk, Now: n.time, Logger: logger, Go: p.life.Go,
-		Sleep: func(d time.Duration, _ <-chan struct{}) { c.s.Sleep(d) }, JournalBytes: 16 << 10, BulkBytes: c.bulkBytes,
+		Sleep: p.life.sleep, JournalBytes: 16 << 10, BulkBytes: c.bulkBytes,
 		JournalLogs: c.journalLogs}, "data")
 	if err != nil {
 		return err

@@ -2,15 +2,13 @@ package storage
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/leatlog/leat/internal/wake"
 )
 
 // cleanBufferBytes is the size of the cleaner's write buffer.
@@ -35,10 +33,10 @@ var ErrStopped = errors.New("storage: the cleaner was stopped")
 // Cleaner compacts logs, one at a time. Do not call Clean concurrently. Stop and Stats are safe for
 // concurrent use.
 type Cleaner struct {
-	cfg     CleanerConfig
-	stop    chan struct{}
-	stopped sync.Once
-	debt    time.Duration // sleep time owed to the I/O rate limit
+	cfg    CleanerConfig
+	ctx    context.Context // canceled by Stop
+	cancel context.CancelFunc
+	debt   time.Duration // sleep time owed to the I/O rate limit
 
 	out []byte // the write buffer
 
@@ -65,11 +63,12 @@ func NewCleaner(cfg CleanerConfig) *Cleaner {
 	if cfg.DedupeBytes <= 0 {
 		cfg.DedupeBytes = 128 << 20
 	}
-	return &Cleaner{cfg: cfg, stop: make(chan struct{})}
+	ctx, cancel := context.WithCancel(context.Background())
+	return &Cleaner{cfg: cfg, ctx: ctx, cancel: cancel}
 }
 
 // Stop interrupts the current compaction. Later ones return [ErrStopped].
-func (c *Cleaner) Stop() { c.stopped.Do(func() { close(c.stop) }) }
+func (c *Cleaner) Stop() { c.cancel() }
 
 func (c *Cleaner) Stats() CleanerStats {
 	return CleanerStats{Runs: c.runs.Load(), Failures: c.failures.Load(), BytesRead: c.bytesRead.Load(), BytesWritten: c.bytesWritten.Load(),
@@ -89,7 +88,7 @@ type pacedFile struct {
 func (f pacedFile) ReadAt(p []byte, position int64) (int, error) {
 	f.cleaner.bytesRead.Add(int64(len(p)))
 	f.cleaner.wait(f.log, len(p))
-	if wake.IsClosed(f.cleaner.stop) {
+	if f.cleaner.ctx.Err() != nil {
 		return 0, ErrStopped
 	}
 	if f.log.fs.isDeleted() {
@@ -108,7 +107,7 @@ func (c *Cleaner) wait(l *Log, bytes int) {
 	}
 	c.debt += time.Duration(float64(bytes) / c.cfg.BytesPerSecond * float64(time.Second))
 	if c.debt >= 5*time.Millisecond {
-		l.env.Sleep(c.debt, c.stop)
+		l.env.Sleep(c.ctx, c.debt)
 		c.debt = 0
 	}
 }

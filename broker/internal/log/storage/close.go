@@ -19,15 +19,20 @@ func (l *Log) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err := l.closeDurably()
+	l.closeFiles()
+	if err != nil {
+		return fmt.Errorf("storage: close %s: %w", l.dir, err)
+	}
+	return l.Damaged()
+}
+
+// closeFiles closes each of the segments' files as soon as it has no users.
+func (l *Log) closeFiles() {
 	l.readMu.Lock()
 	defer l.readMu.Unlock()
 	for _, s := range l.segments {
 		s.drop()
 	}
-	if err != nil {
-		return fmt.Errorf("storage: close %s: %w", l.dir, err)
-	}
-	return l.Damaged()
 }
 
 // closeDurably stops appends and records that the log needs no recovery. If the log couldn't be synced, its files are

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/wake"
+	"github.com/leatlog/leat/internal/pause"
 )
 
 // A deleted log's directory is renamed to <log>.<32 hex digits>-delete, as in Kafka. The first 24 digits come from
@@ -93,14 +94,7 @@ func (e *Env) fill() {
 		e.Go = func(f func()) { go f() }
 	}
 	if e.Sleep == nil {
-		e.Sleep = func(d time.Duration, stop <-chan struct{}) {
-			timer := time.NewTimer(d)
-			defer timer.Stop()
-			select {
-			case <-timer.C:
-			case <-stop:
-			}
-		}
+		e.Sleep = func(ctx context.Context, d time.Duration) { pause.For(ctx, d) }
 	}
 }
 
@@ -111,36 +105,37 @@ func (e *Env) fill() {
 // A sync takes 1 to 2 ms, so all queued directories share one.
 type remover struct {
 	directory *Directory
-	stop      chan struct{} // closed by close
+	ctx       context.Context // canceled by close, with mu held
+	cancel    context.CancelFunc
+	running   sync.WaitGroup
 
 	mu      sync.Mutex
-	idle    sync.Cond // signals that the goroutine ended
-	due     []string  // renamed, but the new names are not durable yet
+	due     []string // renamed, but the new names are not durable yet
 	working bool
-	closed  bool
 }
 
 func (r *remover) init(d *Directory) {
 	r.directory = d
-	r.stop = make(chan struct{})
-	r.idle.L = &r.mu
+	r.ctx, r.cancel = context.WithCancel(context.Background())
 }
 
 // add queues directories. Their names end in deletedSuffix.
 func (r *remover) add(dirs ...string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.closed || len(dirs) == 0 {
+	if r.ctx.Err() != nil || len(dirs) == 0 {
 		return
 	}
 	r.due = append(r.due, dirs...)
 	if !r.working {
 		r.working = true
+		r.running.Add(1)
 		r.directory.env.Go(r.run)
 	}
 }
 
 func (r *remover) run() {
+	defer r.running.Done()
 	d := r.directory
 	for {
 		dirs := r.take()
@@ -162,8 +157,8 @@ func (r *remover) run() {
 func (r *remover) remove(dirs []string) {
 	env := &r.directory.env
 	for _, dir := range dirs {
-		env.Sleep(removalPause, r.stop)
-		if wake.IsClosed(r.stop) {
+		env.Sleep(r.ctx, removalPause)
+		if r.ctx.Err() != nil {
 			return
 		}
 		if err := env.FS.RemoveAll(dir); err != nil {
@@ -178,28 +173,17 @@ func (r *remover) take() []string {
 	defer r.mu.Unlock()
 	dirs := r.due
 	r.due = nil
-	if len(dirs) == 0 || r.closed {
+	if len(dirs) == 0 || r.ctx.Err() != nil {
 		r.working = false
-		r.idle.Broadcast()
 		return nil
 	}
 	return dirs
 }
 
-// wait returns when the queue is empty.
-func (r *remover) wait() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for r.working {
-		r.idle.Wait()
-	}
-}
-
-// close stops the removal after the current directory. Call it once.
+// close stops the removal after the current directory.
 func (r *remover) close() {
 	r.mu.Lock()
-	r.closed = true
+	r.cancel()
 	r.mu.Unlock()
-	close(r.stop)
-	r.wait()
+	r.running.Wait()
 }

@@ -60,7 +60,7 @@ func TestDeletesShareASync(t *testing.T) {
 		}
 	}
 	close(goOn)
-	d.remover.wait()
+	d.remover.running.Wait()
 	mu.Lock()
 	if syncs != 2 || removed != logs {
 		t.Errorf("%d logs were removed after %d syncs, want %d after 2", removed, syncs, logs)
@@ -129,7 +129,7 @@ func TestCrashWhileLogsAreDeleted(t *testing.T) {
 		now.acked[i] = true
 		mu.Unlock()
 	}
-	d.remover.wait()
+	d.remover.running.Wait()
 	mu.Lock()
 	now.gone = true
 	mu.Unlock()
@@ -228,7 +228,7 @@ func TestFailedSyncOfDeletedNames(t *testing.T) {
 	if err := d.Delete("a", 0); err != nil {
 		t.Fatal(err)
 	}
-	d.remover.wait()
+	d.remover.running.Wait()
 	if err := d.Damaged(); !errors.Is(err, errDisk) {
 		t.Errorf("the directory: %v", err)
 	}

@@ -316,11 +316,7 @@ func (l *Log) abandon() {
 	if d := l.env.directory; d != nil {
 		d.journal.leave(l)
 	}
-	l.readMu.Lock()
-	defer l.readMu.Unlock()
-	for _, s := range l.segments {
-		s.drop()
-	}
+	l.closeFiles()
 }
 
 // Close closes all logs and unlocks the directory. If every log could be synced, it writes the clean shutdown marker.

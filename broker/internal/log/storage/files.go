@@ -44,12 +44,11 @@ func (c *FileCache) Open() int {
 
 // handle refers to one of a log's files. The file is opened on demand, and may be closed while idle.
 type handle struct {
-	cache    *FileCache
-	fs       vfs.FS
-	dir      string
-	base     int64
-	suffix   string
-	writable bool
+	cache  *FileCache
+	fs     vfs.FS
+	dir    string
+	base   int64
+	suffix string
 
 	opening sync.Mutex // held while the file is being opened
 
@@ -73,12 +72,8 @@ func (h *handle) acquire() (vfs.File, error) {
 	if f := h.take(); f != nil {
 		return f, nil
 	}
-	open := h.fs.Open
-	if h.writable {
-		open = h.fs.OpenReadWrite
-	}
 	name := h.name()
-	f, err := open(name)
+	f, err := h.fs.OpenReadWrite(name)
 	if err != nil {
 		return nil, fmt.Errorf("storage: open %s: %w", name, err)
 	}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -40,10 +41,10 @@ type Env struct {
 	// Synced, if set, is called after each group commit with its duration and the number of logs synced. It is called
 	// from a single goroutine and must not block.
 	Synced func(took time.Duration, logs int)
-	// Go starts a goroutine, and Sleep waits until d has elapsed or stop is closed. They are used for background syncs,
+	// Go starts a goroutine, and Sleep waits until d has elapsed or ctx is done. They are used for background syncs,
 	// log removal and compaction throttling. They default to real goroutines and timers.
 	Go    func(f func())
-	Sleep func(d time.Duration, stop <-chan struct{})
+	Sleep func(ctx context.Context, d time.Duration)
 
 	directory *Directory // nil for a standalone log
 }
@@ -142,9 +143,7 @@ func open(env *Env, dir string, cfg Config) (*Log, error) {
 		err = l.loadRemoved()
 	}
 	if err != nil {
-		for _, s := range l.segments {
-			s.drop()
-		}
+		l.closeFiles()
 		return nil, fmt.Errorf("storage: open %s: %w", dir, err)
 	}
 	l.unstable.Store(true) // assume an open transaction until the first read has checked

@@ -19,14 +19,13 @@ type Slice struct {
 	Position int64
 	Size     int
 	End      int64 // exclusive: all records in it are below this offset
-	handle   *handle
 	log      *Log
 	segment  *segment
 }
 
 func (s Slice) Release() {
-	if s.handle != nil {
-		s.handle.release()
+	if s.segment != nil {
+		s.segment.file.release()
 	}
 }
 
@@ -34,12 +33,10 @@ func (s Slice) Release() {
 // meantime, the log retries the read to diagnose the problem. If the file is too short, the log is damaged. If the
 // disk fails again, [Log.Unreadable] returns the error.
 func (s Slice) Failed() {
-	if s.log != nil {
-		s.log.checkSlice(s)
+	l := s.log
+	if l == nil {
+		return
 	}
-}
-
-func (l *Log) checkSlice(s Slice) {
 	l.readMu.RLock()
 	defer l.readMu.RUnlock()
 	end := s.Position + int64(s.Size)
@@ -208,7 +205,7 @@ func (l *Log) findIn(s *segment, offset, limit int64, maxBytes int, atLeastOne b
 		upTo = min(next, limit)
 	}
 	keep = true
-	return Slice{File: f, Position: position, Size: int(end - position), End: upTo, handle: &s.file, log: l, segment: s}, true, nil
+	return Slice{File: f, Position: position, Size: int(end - position), End: upTo, log: l, segment: s}, true, nil
 }
 
 // errMisplaced describes a batch whose base offset is damaged.

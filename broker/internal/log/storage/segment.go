@@ -95,7 +95,7 @@ func offsetsIn(names []string, suffix string) (offsets []int64) {
 
 func (l *Log) newSegment(base int64) *segment {
 	handleOf := func(suffix string) handle {
-		return handle{cache: l.env.Files, fs: &l.fs, dir: l.dir, base: base, suffix: suffix, writable: true}
+		return handle{cache: l.env.Files, fs: &l.fs, dir: l.dir, base: base, suffix: suffix}
 	}
 	s := &segment{base: base, firstTime: -1}
 	s.file = handleOf(logSuffix)
