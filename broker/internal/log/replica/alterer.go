@@ -1,8 +1,6 @@
 package replica
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -115,7 +113,7 @@ func (a *alterer) try(batch map[*Replica]*Proposal) map[*Replica]*Proposal {
 	again := map[*Replica]*Proposal{}
 	for _, r := range inOrder(batch) {
 		proposal := batch[r]
-		answer, ok := answers[key{r.topic, r.partition}]
+		answer, ok := answers[r.key()]
 		if !ok {
 			answer.Err = kerr.RequestTimedOut
 		}
@@ -163,27 +161,17 @@ func (a *alterer) request(batch map[*Replica]*Proposal) *kmsg.AlterPartitionRequ
 
 // inOrder returns the replicas sorted by topic and partition.
 func inOrder(batch map[*Replica]*Proposal) []*Replica {
-	return slices.SortedFunc(maps.Keys(batch), func(a, b *Replica) int {
-		return cmp.Or(bytes.Compare(a.topic[:], b.topic[:]), cmp.Compare(a.partition, b.partition))
-	})
+	return slices.SortedFunc(maps.Keys(batch), func(a, b *Replica) int { return a.key().compare(b.key()) })
 }
 
 // altered handles the controller's answer to a proposal, and logs the result.
 func (r *Replica) altered(proposal *Proposal, answer Alteration) (again bool) {
 	now := r.manager.clock.Now()
 	r.step(func(p *Partition, fx *Effects) { again = p.Altered(proposal, answer, now, fx) })
-	event := r.manager.logger.Debug()
-	if answer.Err == nil {
-		event = r.manager.logger.Info()
-		event.Ints32("isr", answer.ISR)
+	event := r.manager.logger.Info().Ints32("isr", answer.ISR)
+	if answer.Err != nil {
+		event = r.manager.logger.Debug().AnErr("answer", answer.Err)
 	}
-	event.Str("topic", r.name).Int32("partition", r.partition).AnErr("answer", asError(answer.Err)).Msg("in-sync replicas changed")
+	event.Str("topic", r.name).Int32("partition", r.partition).Msg("in-sync replicas changed")
 	return again
-}
-
-func asError(err *kerr.Error) error {
-	if err == nil {
-		return nil
-	}
-	return err
 }

@@ -10,8 +10,8 @@ import (
 
 // every runs step repeatedly, with a pause of interval after each run. It does nothing if interval
 // is negative.
-func (m *Manager) every(d *Deadline, interval time.Duration, step func()) {
-	m.after(d, interval, func() time.Duration {
+func (m *Manager) every(interval time.Duration, step func()) {
+	m.after(interval, func() time.Duration {
 		step()
 		return interval
 	})
@@ -19,17 +19,17 @@ func (m *Manager) every(d *Deadline, interval time.Duration, step func()) {
 
 // after runs step after delay, and keeps rescheduling it with the delay that it returns. A negative delay stops the
 // cycle. Each run gets its own goroutine, so that its I/O doesn't hold up other deadlines.
-func (m *Manager) after(d *Deadline, delay time.Duration, step func() time.Duration) {
+func (m *Manager) after(delay time.Duration, step func() time.Duration) {
 	if delay < 0 {
 		return
 	}
-	m.deadlines.Set(d, m.clock.Now().Add(delay), func() {
+	m.Schedule(m.clock.Now().Add(delay), func() {
 		if !m.begin() {
 			return
 		}
 		m.cfg.Go(func() {
 			defer m.running.Done()
-			m.after(d, step(), step)
+			m.after(step(), step)
 		})
 	})
 }
@@ -104,11 +104,11 @@ const urgentDelay = time.Second
 
 // retainSoon schedules an early retention run.
 func (m *Manager) retainSoon() {
-	if m.cfg.RetentionInterval < 0 || m.urgentSet.Swap(true) {
+	if m.cfg.RetentionInterval < 0 || m.retainsSoon.Swap(true) {
 		return
 	}
-	m.after(&m.urgent, urgentDelay, func() time.Duration {
-		m.urgentSet.Store(false)
+	m.after(urgentDelay, func() time.Duration {
+		m.retainsSoon.Store(false)
 		m.Retain()
 		return -1
 	})
@@ -123,10 +123,7 @@ func (m *Manager) Compact() {
 		if r.log == nil || r.Failure() != nil {
 			return
 		}
-		stable := r.HighWatermark()
-		if first, ok := r.log.FirstUnstableOffset(stable); ok {
-			stable = min(stable, first)
-		}
+		stable := r.readState(-1, true).stable
 		candidates = append(candidates, storage.CleanCandidate{Log: r.log, LastStable: stable, KeepDeletions: r.beingCopied(now)})
 	})
 	m.cleaner.CleanAll(now, candidates)

@@ -1,8 +1,6 @@
 package replica
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -93,7 +91,7 @@ func (m *Manager) follow(r *Replica) {
 func (m *Manager) unfollow(r *Replica, but int32) {
 	for leader, f := range m.fetchers {
 		if leader != but {
-			f.remove(key{r.topic, r.partition})
+			f.remove(r.key())
 		}
 	}
 }
@@ -115,7 +113,7 @@ func (f *fetcher) close() {
 func (f *fetcher) add(r *Replica, epoch int32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	k := key{r.topic, r.partition}
+	k := r.key()
 	p := f.parts[k]
 	if p != nil && p.replica == r && p.epoch == epoch {
 		f.mark(p) // a damaged replica may have been waiting for this metadata change
@@ -267,9 +265,7 @@ func (f *fetcher) next(outstanding int) *kmsg.FetchRequest {
 	request.SessionID = f.sessionID
 	request.SessionEpoch = f.sessionEpoch
 	f.number++
-	slices.SortFunc(f.changed, func(a, b *followed) int {
-		return cmp.Or(bytes.Compare(a.replica.topic[:], b.replica.topic[:]), cmp.Compare(a.replica.partition, b.replica.partition))
-	})
+	slices.SortFunc(f.changed, func(a, b *followed) int { return a.replica.key().compare(b.replica.key()) })
 	for _, p := range f.changed {
 		p.changed = false
 		if p.gone {
@@ -330,7 +326,7 @@ func (f *fetcher) throttled(p *followed) time.Duration {
 func (f *fetcher) holdBack(p *followed, wait time.Duration) {
 	if p.session {
 		p.session = false
-		f.forgotten = append(f.forgotten, key{p.replica.topic, p.replica.partition})
+		f.forgotten = append(f.forgotten, p.replica.key())
 	}
 	f.manager.deadlines.Set(&p.retry, f.manager.clock.Now().Add(wait), p.mark)
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -82,6 +83,12 @@ type key struct {
 	partition int32
 }
 
+func (k key) compare(other key) int {
+	return cmp.Or(bytes.Compare(k.topic[:], other.topic[:]), cmp.Compare(k.partition, other.partition))
+}
+
+func (r *Replica) key() key { return key{r.topic, r.partition} }
+
 // Manager manages the replicas of a broker. It opens, creates and deletes their logs as the
 // metadata changes. Safe for concurrent use.
 type Manager struct {
@@ -95,24 +102,15 @@ type Manager struct {
 	cleaner   *storage.Cleaner
 	reports   reports
 
-	applyMu   sync.Mutex // serializes metadata changes
-	started   bool
-	deleted   map[metadata.UUID]bool // topics that were deleted before Start
-	early     *metadata.Image        // the last image passed to Apply before Start
-	image     *metadata.Image        // the last applied image
-	offset    int64                  // the offset of image, or -1
-	unopened  []key                  // replicas whose logs could not be opened
-	defaults  map[string]string      // TopicDefaults, with dynamic overrides applied
-	closed    bool
-	retention Deadline
-	cleaning  Deadline
-	flushing  Deadline
-	lagging   Deadline
-	limiting  Deadline
-	verifying Deadline
-	reopening Deadline
-	storing   Deadline
-	verifier  verifier
+	applyMu  sync.Mutex // serializes metadata changes
+	started  bool
+	deleted  map[metadata.UUID]bool // topics that were deleted before Start
+	early    *metadata.Image        // the last image passed to Apply before Start
+	image    *metadata.Image        // the last applied image
+	unopened []key                  // replicas whose logs could not be opened
+	defaults map[string]string      // TopicDefaults, with dynamic overrides applied
+	closed   bool
+	verifier verifier
 	// committedBefore holds the previous run's high watermarks for logs that aren't open yet. checkpointed holds the high
 	// watermarks that are currently on disk.
 	committedBefore map[key]int64
@@ -133,8 +131,7 @@ type Manager struct {
 	stopping bool
 	fullSaid time.Time // when a full disk was last logged
 
-	urgent    Deadline // used by retainSoon
-	urgentSet atomic.Bool
+	retainsSoon atomic.Bool // retainSoon has scheduled a run
 }
 
 // Committer syncs logs, see [storage.Committer].
@@ -160,7 +157,7 @@ func NewManager(cfg Config) (*Manager, error) {
 	cfg.Lag = cmp.Or(cfg.Lag, DefaultLag)
 	cfg.CheckpointInterval = cmp.Or(cfg.CheckpointInterval, DefaultCheckpointInterval)
 	m := &Manager{cfg: cfg, clock: cfg.Clock, logger: cfg.Logger, defaults: cfg.TopicDefaults, committer: cfg.Committer,
-		deadlines: NewDeadlines(cfg.Clock), cleaner: storage.NewCleaner(cfg.Cleaner), offset: -1, deleted: map[metadata.UUID]bool{}, replicas: map[key]*Replica{}, fetchers: map[int32]*fetcher{},
+		deadlines: NewDeadlines(cfg.Clock), cleaner: storage.NewCleaner(cfg.Cleaner), deleted: map[metadata.UUID]bool{}, replicas: map[key]*Replica{}, fetchers: map[int32]*fetcher{},
 		unpacker: newUnpacker(), committedBefore: map[key]int64{}}
 	m.reports.doubtful = map[key]*storage.Log{}
 	m.reports.leaderless = map[key]*Replica{}
@@ -249,19 +246,19 @@ func (m *Manager) Start(image *metadata.Image) error {
 	if err := m.settleStrays(image); err != nil {
 		return err
 	}
-	m.every(&m.retention, m.cfg.RetentionInterval, m.Retain)
-	m.every(&m.cleaning, m.cfg.CleanerInterval, m.Compact)
-	m.after(&m.verifying, min(m.cfg.Verify.Interval, firstVerification), m.verify)
+	m.every(m.cfg.RetentionInterval, m.Retain)
+	m.every(m.cfg.CleanerInterval, m.Compact)
+	m.after(min(m.cfg.Verify.Interval, firstVerification), m.verify)
 	if m.cfg.Cluster != nil {
-		m.every(&m.lagging, m.cfg.Lag/4, m.checkLag)
-		m.every(&m.storing, m.cfg.CheckpointInterval, m.checkpoint)
+		m.every(m.cfg.Lag/4, m.checkLag)
+		m.every(m.cfg.CheckpointInterval, m.checkpoint)
 	}
 	if m.cfg.Producers.Settings != nil {
 		var expired time.Time
-		m.every(&m.limiting, producerCheck, func() { m.limitProducers(&expired) })
+		m.every(producerCheck, func() { m.limitProducers(&expired) })
 	}
 	if m.cfg.Flush == FlushInterval {
-		m.every(&m.flushing, m.cfg.FlushInterval, m.flush)
+		m.every(m.cfg.FlushInterval, m.flush)
 	}
 	return nil
 }
@@ -277,13 +274,12 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 		for _, t := range delta.TopicsRemoved {
 			m.deleted[t.ID] = true
 		}
-	case !m.closed && image.Offset() > m.offset:
+	case !m.closed && image.Offset() > m.image.Offset():
 		m.apply(image, delta)
 	}
 }
 
 func (m *Manager) apply(image *metadata.Image, delta *metadata.Delta) {
-	m.offset = image.Offset()
 	m.image = image
 	if slices.Contains(delta.BrokerConfigsChanged, -1) || slices.Contains(delta.BrokerConfigsChanged, m.cfg.NodeID) {
 		m.leading.set(image.ThrottleRate(metadata.LeaderThrottle, m.cfg.NodeID))

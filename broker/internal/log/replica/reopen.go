@@ -37,7 +37,7 @@ func (m *Manager) openLater(k key) {
 	m.unopened = append(m.unopened, k)
 	if m.reopenDelay == 0 {
 		m.reopenDelay = reopenBackoff.First
-		m.after(&m.reopening, m.reopenDelay, m.reopen)
+		m.after(m.reopenDelay, m.reopen)
 	}
 }
 
@@ -68,9 +68,7 @@ func (m *Manager) reopen() time.Duration {
 
 // replace swaps out the offline placeholder for a replica whose log has now been opened.
 func (m *Manager) replace(t *metadata.Topic, k key) {
-	m.mu.RLock()
-	old := m.replicas[k]
-	m.mu.RUnlock()
+	old, _ := m.Replica(k.topic, k.partition)
 	m.unopened = slices.DeleteFunc(m.unopened, func(other key) bool { return other == k })
 	if old == nil {
 		return

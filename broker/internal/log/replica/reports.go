@@ -1,8 +1,6 @@
 package replica
 
 import (
-	"bytes"
-	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -67,7 +65,7 @@ func (r *Replica) askToCompare() {
 	if asks {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.doubtful[key{r.topic, r.partition}] = r.log
+		s.doubtful[r.key()] = r.log
 		s.news = true
 	}
 }
@@ -76,7 +74,7 @@ func (r *Replica) askToCompare() {
 func (s *reports) noteLeader(r *Replica, leader int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k := key{r.topic, r.partition}
+	k := r.key()
 	if leader < 0 && r.log != nil {
 		s.news = s.news || s.leaderless[k] == nil
 		s.leaderless[k] = r
@@ -110,9 +108,7 @@ func (m *Manager) Reports() []Report {
 	for k := range doubtful {
 		list = append(list, Report{Topic: k.topic, Partition: k.partition, LeaderEpoch: -1, Doubtful: true})
 	}
-	slices.SortFunc(list, func(a, b Report) int {
-		return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Partition, b.Partition))
-	})
+	slices.SortFunc(list, func(a, b Report) int { return key{a.Topic, a.Partition}.compare(key{b.Topic, b.Partition}) })
 	return list
 }
 

@@ -8,28 +8,26 @@ import (
 
 // Traffic counts the data that a replica has received and sent since the node started.
 type Traffic struct {
-	// Batches, Records and Received count the batches, records and bytes that clients appended.
+	// Records and Received count the records and bytes that clients appended.
 	// Retries of existing batches do not count.
-	Batches, Records, Received int64
+	Records, Received int64
 	// Sent counts the bytes that consumers fetched.
 	Sent int64
 }
 
 // Add adds other's counters to t.
 func (t *Traffic) Add(other Traffic) {
-	t.Batches += other.Batches
 	t.Records += other.Records
 	t.Received += other.Received
 	t.Sent += other.Sent
 }
 
 type traffic struct {
-	batches, records, received, sentBytes atomic.Int64
+	records, received, sentBytes atomic.Int64
 }
 
 // appended counts a batch. It reads only the header.
 func (t *traffic) appended(batch []byte) {
-	t.batches.Add(1)
 	t.records.Add(int64(record.Batch(batch).Count()))
 	t.received.Add(int64(len(batch)))
 }
@@ -38,6 +36,5 @@ func (t *traffic) sent(size int) { t.sentBytes.Add(int64(size)) }
 
 // Traffic returns this replica's counters. It is safe for concurrent use.
 func (r *Replica) Traffic() Traffic {
-	return Traffic{Batches: r.traffic.batches.Load(), Records: r.traffic.records.Load(),
-		Received: r.traffic.received.Load(), Sent: r.traffic.sentBytes.Load()}
+	return Traffic{Records: r.traffic.records.Load(), Received: r.traffic.received.Load(), Sent: r.traffic.sentBytes.Load()}
 }

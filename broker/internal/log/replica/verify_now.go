@@ -19,7 +19,6 @@ type requestedCheck struct {
 	state   logcheck.State // empty if none has been requested
 	bytes   int64
 	problem error
-	step    Deadline
 
 	began, ended time.Time
 }
@@ -68,7 +67,7 @@ func (r *Replica) beginCheck(c *requestedCheck) {
 		return
 	}
 	verifier := r.log.Verifier()
-	r.manager.after(&c.step, 0, func() time.Duration {
+	r.manager.after(0, func() time.Duration {
 		n, done, err := verifier.Step(16 * verifyStepBytes)
 		r.mu.Lock()
 		defer r.mu.Unlock()
