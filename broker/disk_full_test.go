@@ -137,8 +137,8 @@ func (d smallDisk) Space(string) (free, total uint64, err error) {
 }
 
 func (d smallDisk) used(name string) (bytes int64) {
-	if info, err := d.Stat(name); err == nil && !info.IsDir() {
-		return info.Size()
+	if info, err := d.Stat(name); err == nil && !info.IsDir {
+		return info.Size
 	}
 	names, _ := d.List(name) // it may have been removed in the meantime
 	for _, inside := range names {

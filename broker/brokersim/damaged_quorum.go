@@ -56,7 +56,7 @@ func filesIn(disk *vfs.Mem, directory string) (files []string) {
 		file := directory + "/" + name
 		if info, err := disk.Stat(file); err != nil || strings.HasSuffix(name, ".lock") {
 			continue
-		} else if info.IsDir() {
+		} else if info.IsDir {
 			files = append(files, filesIn(disk, file)...)
 		} else {
 			files = append(files, file)

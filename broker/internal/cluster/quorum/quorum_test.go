@@ -249,7 +249,7 @@ func TestDamagedLogStopsTheStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for at := range info.Size() {
+	for at := range info.Size {
 		damaged := disk.Crash(nil) // a copy: everything is synced
 		f, err := damaged.OpenReadWrite(name)
 		if err != nil {
@@ -265,7 +265,7 @@ func TestDamagedLogStopsTheStart(t *testing.T) {
 		}
 		if m, err := OpenMember(testConfig(damaged, 0, &listMachine{})); err == nil {
 			m.Close()
-			t.Errorf("byte %d of %d is wrong and was accepted", at, info.Size())
+			t.Errorf("byte %d of %d is wrong and was accepted", at, info.Size)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func fileSize(t testing.TB, fs vfs.FS, name string) int64 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return info.Size()
+	return info.Size
 }
 
 // TestFlippedBitsInSyncedBytes flips a byte of every batch of a log that was

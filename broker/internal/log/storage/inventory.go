@@ -96,8 +96,8 @@ func (l *Log) checkListed(start int64) (lost []*DamageError, found bool, err err
 			lost = append(lost, &DamageError{File: name, Offset: s.base, Err: errors.New("the segment is missing")})
 		case err != nil:
 			return nil, false, err
-		case info.Size() < s.size:
-			lost = append(lost, &DamageError{File: name, Position: info.Size(), Offset: s.base, Err: fmt.Errorf("the segment had %d bytes", s.size)})
+		case info.Size < s.size:
+			lost = append(lost, &DamageError{File: name, Position: info.Size, Offset: s.base, Err: fmt.Errorf("the segment had %d bytes", s.size)})
 		}
 	}
 	return lost, true, nil

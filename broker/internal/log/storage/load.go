@@ -230,10 +230,10 @@ func (l *Log) loadSealed(s *segment, nextBase int64) error {
 	if err != nil {
 		return err
 	}
-	s.size.Store(info.Size())
+	s.size.Store(info.Size)
 	s.end.Store(nextBase)
-	s.allocated = info.Size()
-	s.syncedSize = info.Size()
+	s.allocated = info.Size
+	s.syncedSize = info.Size
 	return nil
 }
 

@@ -2,7 +2,6 @@ package storage
 
 import (
 	"fmt"
-	"io/fs"
 	"sync"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
@@ -52,14 +51,14 @@ func (f *logFS) do(name string, operation func(string) error) error {
 	return err
 }
 
-func (f *logFS) Create(name string) (vfs.File, error)  { return unlessDeleted(f, name, f.FS.Create) }
-func (f *logFS) Open(name string) (vfs.File, error)    { return unlessDeleted(f, name, f.FS.Open) }
-func (f *logFS) List(dir string) ([]string, error)     { return unlessDeleted(f, dir, f.FS.List) }
-func (f *logFS) Stat(name string) (fs.FileInfo, error) { return unlessDeleted(f, name, f.FS.Stat) }
-func (f *logFS) Remove(name string) error              { return f.do(name, f.FS.Remove) }
-func (f *logFS) RemoveAll(name string) error           { return f.do(name, f.FS.RemoveAll) }
-func (f *logFS) MkdirAll(name string) error            { return f.do(name, f.FS.MkdirAll) }
-func (f *logFS) SyncDir(dir string) error              { return f.do(dir, f.FS.SyncDir) }
+func (f *logFS) Create(name string) (vfs.File, error) { return unlessDeleted(f, name, f.FS.Create) }
+func (f *logFS) Open(name string) (vfs.File, error)   { return unlessDeleted(f, name, f.FS.Open) }
+func (f *logFS) List(dir string) ([]string, error)    { return unlessDeleted(f, dir, f.FS.List) }
+func (f *logFS) Stat(name string) (vfs.Info, error)   { return unlessDeleted(f, name, f.FS.Stat) }
+func (f *logFS) Remove(name string) error             { return f.do(name, f.FS.Remove) }
+func (f *logFS) RemoveAll(name string) error          { return f.do(name, f.FS.RemoveAll) }
+func (f *logFS) MkdirAll(name string) error           { return f.do(name, f.FS.MkdirAll) }
+func (f *logFS) SyncDir(dir string) error             { return f.do(dir, f.FS.SyncDir) }
 
 func (f *logFS) OpenReadWrite(name string) (vfs.File, error) {
 	return unlessDeleted(f, name, f.FS.OpenReadWrite)

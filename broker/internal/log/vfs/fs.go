@@ -6,7 +6,6 @@ package vfs
 import (
 	"errors"
 	"io"
-	"io/fs"
 )
 
 // Check for these errors with errors.Is.
@@ -41,7 +40,7 @@ type FS interface {
 	// List returns the names in a directory, sorted.
 	List(dir string) ([]string, error)
 	// Stat describes a file or directory.
-	Stat(name string) (fs.FileInfo, error)
+	Stat(name string) (Info, error)
 	// SyncDir makes the names in a directory durable.
 	SyncDir(dir string) error
 	// SyncAll makes everything durable on the file system of dir (syncfs on Linux). On other
@@ -52,6 +51,12 @@ type FS interface {
 	// Space returns the size of the file system of dir and the space that this process can use, in
 	// bytes.
 	Space(dir string) (free, total uint64, err error)
+}
+
+// Info describes a file or directory.
+type Info struct {
+	Size  int64 // in bytes
+	IsDir bool
 }
 
 // File is an open file. Each access has its own offset, so concurrent readers can share a File.

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 )
 
 // BlockSize is the granularity, in bytes, at which [Mem.Crash] keeps or loses unsynced data.
@@ -64,7 +63,7 @@ func (c *entryChange) apply(entries func(*memDir) map[string]memNode) {
 }
 
 func visible(d *memDir) map[string]memNode { return d.entries }
-func durable(d *memDir) map[string]memNode { return d.durable }
+func onDisk(d *memDir) map[string]memNode  { return d.durable }
 
 func newMemDir() *memDir {
 	return &memDir{entries: map[string]memNode{}, durable: map[string]memNode{}}
@@ -257,26 +256,21 @@ func (m *Mem) List(dir string) ([]string, error) {
 	return slices.Sorted(maps.Keys(d.entries)), nil
 }
 
-// Stat implements FS. All times are zero.
-func (m *Mem) Stat(name string) (fs.FileInfo, error) {
+// Stat implements FS.
+func (m *Mem) Stat(name string) (Info, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	parts := split(name)
-	if len(parts) == 0 {
-		return memInfo{name: "/", dir: true}, nil
+	if _, err := m.dir(split(name)); err == nil {
+		return Info{IsDir: true}, nil
 	}
-	d, err := m.dir(parts[:len(parts)-1])
+	d, base, err := m.parent(name)
 	if err != nil {
-		return nil, pathError("stat", name, err)
+		return Info{}, pathError("stat", name, err)
 	}
-	base := parts[len(parts)-1]
-	switch node := d.entries[base].(type) {
-	case *memDir:
-		return memInfo{name: base, dir: true}, nil
-	case *memFile:
-		return memInfo{name: base, size: node.data.size}, nil
+	if f, ok := d.entries[base].(*memFile); ok {
+		return Info{Size: f.data.size}, nil
 	}
-	return nil, pathError("stat", name, fs.ErrNotExist)
+	return Info{}, pathError("stat", name, fs.ErrNotExist)
 }
 
 // SyncDir implements FS. If a file was renamed to another directory, a sync of either one makes the
@@ -307,7 +301,7 @@ func (m *Mem) syncEntries(dir *memDir) {
 	kept := m.pending[:0]
 	for _, c := range m.pending {
 		if slices.ContainsFunc(involved, c.touches) {
-			c.apply(durable)
+			c.apply(onDisk)
 		} else {
 			kept = append(kept, c)
 		}
@@ -324,7 +318,7 @@ func (m *Mem) SyncAll(dir string) error {
 		return pathError("syncall", dir, err)
 	}
 	for _, c := range m.pending {
-		c.apply(durable)
+		c.apply(onDisk)
 	}
 	m.pending = nil
 	m.walk(m.root, func(f *memFile) { f.sync() })
@@ -377,25 +371,6 @@ func (l *memLock) Close() error {
 		delete(l.fs.locks, l.key)
 	})
 	return nil
-}
-
-type memInfo struct {
-	name string
-	size int64
-	dir  bool
-}
-
-func (i memInfo) Name() string       { return i.name }
-func (i memInfo) Size() int64        { return i.size }
-func (i memInfo) IsDir() bool        { return i.dir }
-func (i memInfo) ModTime() time.Time { return time.Time{} }
-func (i memInfo) Sys() any           { return nil }
-
-func (i memInfo) Mode() fs.FileMode {
-	if i.dir {
-		return fs.ModeDir | 0o755
-	}
-	return 0o644
 }
 
 // String lists all files, for test failures.

@@ -3,7 +3,6 @@ package vfs
 import (
 	"cmp"
 	"io"
-	"io/fs"
 )
 
 // Kind is the type of an [Operation].
@@ -118,7 +117,7 @@ func (o *observed) MkdirAll(name string) error {
 
 func (o *observed) List(dir string) ([]string, error) { return onPath(o, KindList, dir, o.inner.List) }
 
-func (o *observed) Stat(name string) (fs.FileInfo, error) {
+func (o *observed) Stat(name string) (Info, error) {
 	return onPath(o, KindStat, name, o.inner.Stat)
 }
 

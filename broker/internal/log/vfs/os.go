@@ -7,8 +7,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sort"
 	"syscall"
+
+	"github.com/leatlog/leat/internal/durable"
 )
 
 // These modes keep other local users from bypassing ACLs by reading records and password hashes from disk.
@@ -70,26 +71,20 @@ func (OS) List(dir string) ([]string, error) {
 	for i, e := range entries {
 		names[i] = e.Name()
 	}
-	sort.Strings(names)
 	return names, nil
 }
 
 // Stat implements FS.
-func (OS) Stat(name string) (fs.FileInfo, error) { return os.Stat(filepath.FromSlash(name)) }
+func (OS) Stat(name string) (Info, error) {
+	info, err := os.Stat(filepath.FromSlash(name))
+	if err != nil {
+		return Info{}, err
+	}
+	return Info{Size: info.Size(), IsDir: info.IsDir()}, nil
+}
 
 // SyncDir implements FS.
-func (OS) SyncDir(dir string) error {
-	f, err := os.Open(filepath.FromSlash(dir))
-	if err != nil {
-		return err
-	}
-	err = f.Sync()
-	closeErr := f.Close()
-	if err == nil {
-		err = closeErr
-	}
-	return full(err)
-}
+func (OS) SyncDir(dir string) error { return full(durable.SyncDir(filepath.FromSlash(dir))) }
 
 // SyncAll implements FS.
 func (OS) SyncAll(dir string) error { return full(syncAll(filepath.FromSlash(dir))) }

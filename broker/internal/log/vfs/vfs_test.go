@@ -151,7 +151,7 @@ func checkDirectories(t *testing.T, disk FS, dir string) {
 		t.Errorf("list: %v, %v", names, err)
 	}
 	info, err := disk.Stat(sub)
-	if err != nil || !info.IsDir() {
+	if err != nil || !info.IsDir {
 		t.Errorf("stat: %v, %v", info, err)
 	}
 	if err := disk.Remove(sub); err == nil {
