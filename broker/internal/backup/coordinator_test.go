@@ -312,8 +312,8 @@ func TestPreviousVersionUnderstandsPrepare(t *testing.T) {
 		}
 	}
 	askPrevious := func(_ int32, q *request) (response, error) {
-		message, err := marshal(q)
-		return response{}, errors.Join(err, unmarshal(decoding, message, &previousRequest{}))
+		message, err := encoding.Marshal(q)
+		return response{}, errors.Join(err, decoding.Unmarshal(message, &previousRequest{}))
 	}
 	now := time.Now()
 	status := health.Backup{URL: "s3://backups", Checked: now, Newest: now, Oldest: now, Due: now, Bytes: 1, Obstacle: "none",

@@ -93,10 +93,7 @@ func (c *coordinator) findUploads(k *cut) error {
 	store := c.cfg.store(c.cfg.Context)
 	for _, m := range k.members {
 		uploaded := m.uploaded(c.session.orders[m.id])
-		err := store.each(len(uploaded), parallelReads, func(i int) error {
-			name := uploaded[i].name()
-			return store.retry(name, func() error { return store.Bucket.ReadAt(store.Context, name, make([]byte, 1), 0) })
-		})
+		err := store.each(len(uploaded), parallelReads, func(i int) error { return store.readAt(uploaded[i], make([]byte, 1), 0) })
 		if _, isMissing := asDamage(err); isMissing {
 			m.err = errors.New("its uploads don't arrive in the controller's backup: give all nodes the same backup.url. A directory must be shared between their machines")
 			m.report = report{}

@@ -84,43 +84,31 @@ const (
 )
 
 var (
-	encoding = sync.OnceValues(cbor.EncOptions{Sort: cbor.SortCanonical}.EncMode)
-	decoding = sync.OnceValues(cbor.DecOptions{MaxArrayElements: math.MaxInt32, ExtraReturnErrors: cbor.ExtraDecErrorUnknownField}.DecMode)
+	encoding = must(cbor.EncOptions{Sort: cbor.SortCanonical}.EncMode())
+	decoding = must(cbor.DecOptions{MaxArrayElements: math.MaxInt32, ExtraReturnErrors: cbor.ExtraDecErrorUnknownField}.DecMode())
 
-	compressor = sync.OnceValues(func() (*zstd.Encoder, error) {
-		return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(256<<10))
+	compressor = sync.OnceValue(func() *zstd.Encoder {
+		return must(zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(256<<10)))
 	})
-	decompressor = sync.OnceValues(func() (*zstd.Decoder, error) {
-		return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxManifestBytes))
+	decompressor = sync.OnceValue(func() *zstd.Decoder {
+		return must(zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxManifestBytes)))
 	})
 )
 
-func marshal(value any) ([]byte, error) {
-	mode, err := encoding()
+// must returns the result of a call that only a bug can fail, such as one with constant options.
+func must[T any](value T, err error) T {
 	if err != nil {
-		return nil, err
+		panic(err)
 	}
-	return mode.Marshal(value)
-}
-
-func unmarshal(decoding func() (cbor.DecMode, error), data []byte, value any) error {
-	mode, err := decoding()
-	if err != nil {
-		return err
-	}
-	return mode.Unmarshal(data, value)
+	return value
 }
 
 func (m *manifest) encode() ([]byte, error) {
-	plain, err := marshal(m)
+	plain, err := encoding.Marshal(m)
 	if err != nil {
 		return nil, err
 	}
-	encoder, err := compressor()
-	if err != nil {
-		return nil, err
-	}
-	data := encoder.EncodeAll(plain, append([]byte(manifestMagic), manifestVersion))
+	data := compressor().EncodeAll(plain, append([]byte(manifestMagic), manifestVersion))
 	return binary.BigEndian.AppendUint32(data, crc32.Checksum(data, castagnoli)), nil
 }
 
@@ -135,14 +123,10 @@ func decodeManifest(data []byte) (*manifest, error) {
 	if version := data[len(manifestMagic)]; version != manifestVersion {
 		return nil, fmt.Errorf("it has format %d, which needs a newer version of Leat", version)
 	}
-	decoder, err := decompressor()
-	if err != nil {
-		return nil, err
-	}
-	plain, err := decoder.DecodeAll(data[len(manifestMagic)+1:end], nil)
+	plain, err := decompressor().DecodeAll(data[len(manifestMagic)+1:end], nil)
 	if err != nil {
 		return nil, err
 	}
 	m := &manifest{}
-	return m, unmarshal(decoding, plain, m)
+	return m, decoding.Unmarshal(plain, m)
 }

@@ -35,13 +35,6 @@ func goldenManifest() *manifest {
 	}
 }
 
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
-
 // Backups outlive the version that wrote them. The test compares the uncompressed bytes, because a newer compressor may
 // produce other ones.
 func TestManifestFormatIsStable(t *testing.T) {
@@ -55,8 +48,8 @@ func TestManifestFormatIsStable(t *testing.T) {
 	if got, err := decodeManifest(stored); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("the stored manifest reads as %+v (%v), want %+v", got, err, want)
 	}
-	plain := must(must(decompressor()).DecodeAll(stored[len(manifestMagic)+1:len(stored)-crc32.Size], nil))
-	if got := must(marshal(want)); !bytes.Equal(got, plain) {
+	plain := must(decompressor().DecodeAll(stored[len(manifestMagic)+1:len(stored)-crc32.Size], nil))
+	if got := must(encoding.Marshal(want)); !bytes.Equal(got, plain) {
 		t.Errorf("the manifest is written as\n%x, but was stored as\n%x", got, plain)
 	}
 }
@@ -75,7 +68,7 @@ func TestDamagedManifestIsRefused(t *testing.T) {
 }
 
 func TestManifestOfNewerFormatIsRefused(t *testing.T) {
-	_, err := decodeManifest(sealed(manifestVersion+1, must(marshal(goldenManifest()))))
+	_, err := decodeManifest(sealed(manifestVersion+1, must(encoding.Marshal(goldenManifest()))))
 	if err == nil || !strings.Contains(err.Error(), "newer version") {
 		t.Errorf("got %v", err)
 	}
@@ -83,7 +76,7 @@ func TestManifestOfNewerFormatIsRefused(t *testing.T) {
 
 // sealed returns a stored manifest with the given content and a valid checksum.
 func sealed(version byte, plain []byte) []byte {
-	data := must(compressor()).EncodeAll(plain, append([]byte(manifestMagic), version))
+	data := compressor().EncodeAll(plain, append([]byte(manifestMagic), version))
 	return binary.BigEndian.AppendUint32(data, crc32.Checksum(data, castagnoli))
 }
 
@@ -91,8 +84,8 @@ func sealed(version byte, plain []byte) []byte {
 func FuzzManifest(f *testing.F) {
 	golden := goldenManifest()
 	before := &state{header: header{Number: 11, Base: 10}, chains: map[partitionID]chain{golden.Edits[0].Partition: chainOf(0, 10, 20, 30)}}
-	f.Add(must(marshal(golden)))
-	f.Add(must(marshal(must(before.with(golden)).manifestFor(header{Number: 13, Base: 13}, nil, before.chains))))
+	f.Add(must(encoding.Marshal(golden)))
+	f.Add(must(encoding.Marshal(must(before.with(golden)).manifestFor(header{Number: 13, Base: 13}, nil, before.chains))))
 	f.Add([]byte("\xa1\x0a\x9a\x7f\xff\xff\xff"))                 // claims to have two billion edits
 	f.Add([]byte("\xa1\x09\x5b\x00\x00\x00\x01\x00\x00\x00\x00")) // claims to have an image of 4 GiB
 	f.Fuzz(func(t *testing.T, plain []byte) {

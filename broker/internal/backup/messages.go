@@ -2,7 +2,6 @@ package backup
 
 import (
 	"math"
-	"sync"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -97,4 +96,4 @@ type progress struct {
 }
 
 // messageDecoding ignores unknown fields, which a node of another version may send.
-var messageDecoding = sync.OnceValues(cbor.DecOptions{MaxArrayElements: math.MaxInt32}.DecMode)
+var messageDecoding = must(cbor.DecOptions{MaxArrayElements: math.MaxInt32}.DecMode())

@@ -124,7 +124,7 @@ func (s *Service) setStatus(status health.Backup) {
 // Handle answers a message from the coordinator. It can block for a second.
 func (s *Service) Handle(message []byte) []byte {
 	q := &request{}
-	err := unmarshal(messageDecoding, message, q)
+	err := messageDecoding.Unmarshal(message, q)
 	var answer response
 	if err == nil {
 		answer, err = s.handle(q)
@@ -132,11 +132,7 @@ func (s *Service) Handle(message []byte) []byte {
 	if err != nil {
 		answer = response{Error: err.Error()}
 	}
-	data, err := marshal(answer)
-	if err != nil {
-		panic(err) // a response contains only plain data
-	}
-	return data
+	return must(encoding.Marshal(answer)) // a response contains only plain data
 }
 
 func (s *Service) handle(q *request) (response, error) {
@@ -156,7 +152,7 @@ func (s *Service) ask(broker int32, q *request) (response, error) {
 	if broker == s.cfg.NodeID {
 		return s.handle(q)
 	}
-	message, err := marshal(q)
+	message, err := encoding.Marshal(q)
 	if err != nil {
 		return response{}, err
 	}
@@ -165,7 +161,7 @@ func (s *Service) ask(broker int32, q *request) (response, error) {
 		return response{}, err
 	}
 	var answer response
-	if err := unmarshal(messageDecoding, data, &answer); err != nil {
+	if err := messageDecoding.Unmarshal(data, &answer); err != nil {
 		return response{}, fmt.Errorf("its answer is unreadable: %w", err)
 	}
 	if answer.Error != "" {
