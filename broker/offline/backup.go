@@ -39,35 +39,16 @@ type BackupTopic struct {
 	// Settings holds the topic's own settings. The caller must not change it.
 	Settings map[string]string
 	// ReadCommitted passes each partition's committed records to visit, in order. Before the first call, it verifies
-	// all of the topic's data. It refuses a vault, because erasures wouldn't reach a copy of the keys.
-	ReadCommitted func(visit func(BackupRecord) error) error
+	// all of the topic's data. A record is valid only during its call. It refuses a vault, because erasures wouldn't
+	// reach a copy of the keys.
+	ReadCommitted func(visit func(partition int32, r *record.Record) error) error
 	// Readers returns the groups' last commits before the cluster with the given ID deleted the topic. If the deletion
 	// hasn't reached the backup yet, it waits for about a minute.
 	Readers func(cluster string) ([]BackupReader, error)
 }
 
 // BackupReader is a group's last commit in one partition of a deleted topic.
-type BackupReader struct {
-	Group     string
-	Partition int32
-	// Known is false if the backup doesn't show how far the group had come. Offset and Metadata are then empty.
-	Known    bool
-	Offset   int64
-	Metadata string
-}
-
-// BackupRecord is a record in a backup. Its slices are valid only during the call that receives it.
-type BackupRecord struct {
-	Partition int32
-	Offset    int64
-	// Timestamp is in milliseconds since the Unix epoch.
-	Timestamp  int64
-	Key, Value []byte
-	Headers    []struct {
-		Key   string
-		Value []byte
-	}
-}
+type BackupReader = backup.Reader
 
 // OpenBackup opens the backup at location, which is s3://BUCKET/PREFIX or a directory. For S3, the program must import
 // package s3backup. All later requests to the backup end with ctx.
@@ -157,22 +138,7 @@ func (b *Backup) At(at time.Time) (BackupPoint, error) {
 }
 
 func describeTopic(point *backup.Point, topic *metadata.Topic) BackupTopic {
-	read := func(visit func(BackupRecord) error) error {
-		return point.ReadCommitted(topic, func(partition int32, r *record.Record) error {
-			return visit(BackupRecord{Partition: partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: r.Headers})
-		})
-	}
-	readers := func(cluster string) (described []BackupReader, err error) {
-		found, err := point.Readers(topic, cluster)
-		for _, r := range found {
-			reader := BackupReader{Group: r.Group, Partition: r.Partition, Known: r.Commit != nil}
-			if reader.Known {
-				reader.Offset = r.Commit.Offset
-				reader.Metadata = r.Commit.Metadata
-			}
-			described = append(described, reader)
-		}
-		return described, err
-	}
+	read := func(visit func(int32, *record.Record) error) error { return point.ReadCommitted(topic, visit) }
+	readers := func(cluster string) ([]BackupReader, error) { return point.Readers(topic, cluster) }
 	return BackupTopic{ID: topic.ID, Partitions: int32(len(topic.Partitions)), Settings: topic.Config, ReadCommitted: read, Readers: readers}
 }

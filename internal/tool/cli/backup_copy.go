@@ -209,11 +209,11 @@ func (c *topicCopy) run(ctx context.Context) error {
 			c.producer.Close()
 		}
 	}()
-	if err := c.from.ReadCommitted(func(r offline.BackupRecord) error {
+	if err := c.from.ReadCommitted(func(partition int32, r *record.Record) error {
 		if err := c.open(ctx); err != nil {
 			return err
 		}
-		return c.append(r)
+		return c.append(partition, r)
 	}); err != nil {
 		return err
 	}
@@ -276,8 +276,8 @@ func (c *topicCopy) create(ctx context.Context) error {
 	return errors.Join(err, c.DeleteTopics(ctx, c.mark))
 }
 
-func (c *topicCopy) append(r offline.BackupRecord) error {
-	p := &c.partitions[r.Partition]
+func (c *topicCopy) append(partition int32, r *record.Record) error {
+	p := &c.partitions[partition]
 	if p.records == 0 || r.Timestamp < p.oldest {
 		p.oldest = r.Timestamp
 	}
@@ -289,7 +289,7 @@ func (c *topicCopy) append(r offline.BackupRecord) error {
 		c.reported = time.Now()
 		fmt.Fprintf(c.Cmd.ErrOrStderr(), "copied %d of at most %d records\n", c.records, c.from.Offsets)
 	}
-	return c.to.Append(r.Partition, r.Timestamp, r.Key, r.Value, r.Headers)
+	return c.to.Append(partition, r.Timestamp, r.Key, r.Value, r.Headers)
 }
 
 func (c *topicCopy) checkOnlyWriter() error {

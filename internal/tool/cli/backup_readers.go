@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
@@ -57,16 +58,16 @@ func (u *undeletion) prepare(ctx context.Context, name string, point offline.Bac
 	for _, r := range readers {
 		switch {
 		case slices.Contains(u.fromStart, r.Group):
-		case !r.Known, r.Partition >= from.Partitions:
+		case r.Commit == nil, r.Partition >= from.Partitions:
 			obstacles[r.Group] = errors.New("the backup doesn't show how far it had read when this cluster deleted the topic " +
 				"(if the group has an open transaction, try again after that has ended)")
-		case r.Offset < from.Starts[r.Partition]:
+		case r.Commit.Offset < from.Starts[r.Partition]:
 			obstacles[r.Group] = fmt.Errorf("partition %d had lost records that the group had yet to read", r.Partition)
 		default:
 			if u.commits[r.Group] == nil {
 				u.commits[r.Group] = map[client.Partition]client.Offset{}
 			}
-			u.commits[r.Group][client.Partition{Topic: name, Partition: r.Partition}] = client.Offset{Offset: r.Offset, Metadata: r.Metadata}
+			u.commits[r.Group][client.Partition{Topic: name, Partition: r.Partition}] = client.Offset{Offset: r.Commit.Offset, Metadata: r.Commit.Metadata}
 		}
 	}
 	for group, commits := range u.commits {
@@ -156,7 +157,7 @@ func (u *undeletion) release(ctx context.Context) error {
 }
 
 // noteLetter takes note of a copied record's app, if the record is a dead letter.
-func (u *undeletion) noteLetter(r offline.BackupRecord) {
+func (u *undeletion) noteLetter(r *record.Record) {
 	if app := plan.AppOfLetter(r.Headers); app != "" && u.letterWriters != nil {
 		u.letterWriters[app] = true
 	}
@@ -188,12 +189,12 @@ func mapOffsets(from offline.BackupTopic) (func(partition int32, original int64)
 	for i := range partitions {
 		partitions[i] = []offsetRun{{}}
 	}
-	err := from.ReadCommitted(func(r offline.BackupRecord) error {
-		runs := partitions[r.Partition]
+	err := from.ReadCommitted(func(partition int32, r *record.Record) error {
+		runs := partitions[partition]
 		if last := &runs[len(runs)-1]; r.Offset == last.original+last.length {
 			last.length++
 		} else {
-			partitions[r.Partition] = append(runs, offsetRun{original: r.Offset, copied: last.copied + last.length, length: 1})
+			partitions[partition] = append(runs, offsetRun{original: r.Offset, copied: last.copied + last.length, length: 1})
 		}
 		return nil
 	})

@@ -220,7 +220,7 @@ func TestListAndCopyAnEarlierTime(t *testing.T) {
 }
 
 type (
-	visitFunc = func(offline.BackupRecord) error
+	visitFunc = func(int32, *record.Record) error
 	readFunc  = func(visitFunc) error
 )
 
@@ -257,11 +257,11 @@ func TestADisturbedCopyOfAProtectedTopicCanBeDeleted(t *testing.T) {
 
 	readers := &undeletion{commits: map[string]map[client.Partition]client.Offset{"group": nil}}
 	err := b.copyOrders(readers, func(readAll readFunc, visit visitFunc) error {
-		return readAll(func(r offline.BackupRecord) error {
+		return readAll(func(partition int32, r *record.Record) error {
 			if r.Offset == 1 {
 				b.write("copy", 0, order)
 			}
-			return visit(r)
+			return visit(partition, r)
 		})
 	})
 	const remedy = "topic delete copy copy-incomplete-copy"
