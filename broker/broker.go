@@ -36,7 +36,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/memnet"
 	"github.com/leatlog/leat/internal/kafka/wire"
 	"github.com/leatlog/leat/internal/sealed"
-	"github.com/leatlog/leat/internal/wake"
 )
 
 // Broker is a running broker. All methods are safe for concurrent use.
@@ -79,11 +78,11 @@ type Broker struct {
 	takesOver bool
 	restoring atomic.Pointer[restoreProgress] // nil unless replicas are being downloaded
 
-	exposed  atomic.Bool // the admin port may use the node, see exposeNode
-	ready    atomic.Bool
-	failed   chan struct{} // closed when err is set
-	failOnce sync.Once
-	err      error
+	exposed   atomic.Bool // the admin port may use the node, see exposeNode
+	ready     atomic.Bool
+	failed    context.Context // canceled with the first fatal error as its cause
+	setFailed context.CancelCauseFunc
+	failOnce  sync.Once
 
 	parts     []part // running components, in start order
 	closeOnce sync.Once
@@ -116,8 +115,9 @@ func startOnce(ctx context.Context, cfg Config) (*Broker, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
 	}
-	b := &Broker{cfg: cfg, failed: make(chan struct{}), unfenced: make(chan struct{})}
+	b := &Broker{cfg: cfg, unfenced: make(chan struct{})}
 	b.stopped, b.stop = context.WithCancel(context.Background())
+	b.failed, b.setFailed = context.WithCancelCause(context.Background())
 	b.disk = vfs.NewWatched(cmp.Or[vfs.FS](sealed.Open(&cfg.sealedTestSettings).Disk, vfs.OS{}))
 	b.setLogger(cfg.Logger)
 	b.limits.Store(&b.cfg.tuning.Limits)
@@ -185,15 +185,10 @@ func (b *Broker) Ready() bool { return b.ready.Load() && b.Err() == nil }
 
 // Done returns a channel that is closed if the broker fails, for example because it can't write its metadata log.
 // [Broker.Err] then returns the reason. You must still close a failed broker.
-func (b *Broker) Done() <-chan struct{} { return b.failed }
+func (b *Broker) Done() <-chan struct{} { return b.failed.Done() }
 
 // Err returns the error that made the broker fail, or nil if it hasn't failed.
-func (b *Broker) Err() error {
-	if wake.IsClosed(b.failed) {
-		return b.err
-	}
-	return nil
-}
+func (b *Broker) Err() error { return context.Cause(b.failed) }
 
 // fail records the broker's first fatal error and closes the Done channel.
 func (b *Broker) fail(err error) {
@@ -201,8 +196,7 @@ func (b *Broker) fail(err error) {
 		if errors.Is(err, quorum.ErrOutdated) {
 			err = b.markOutdated(err)
 		}
-		b.err = err
-		close(b.failed)
+		b.setFailed(err)
 	})
 }
 

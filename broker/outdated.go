@@ -130,8 +130,8 @@ func (b *Broker) awaitCluster(ctx context.Context, done <-chan struct{}) error {
 			return nil
 		case <-ctx.Done():
 			return fmt.Errorf("start the broker: %w: %s", ctx.Err(), b.obstacle())
-		case <-b.failed:
-			return b.err
+		case <-b.Done():
+			return b.Err()
 		case <-time.After(pause):
 			b.logger.Warn().Msg("this node is not ready yet: " + b.obstacle())
 		}

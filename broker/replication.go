@@ -33,8 +33,8 @@ func (b *Broker) awaitOtherBrokers(ctx context.Context) error {
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-b.failed:
-			return b.err
+		case <-b.Done():
+			return b.Err()
 		}
 	}
 	return nil
