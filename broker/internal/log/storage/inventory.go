@@ -116,7 +116,7 @@ func (l *Log) loadInventory(start int64) error {
 	case err != nil || l.Damaged() != nil:
 		return err
 	case l.Unproven(), l.env.directory != nil && (mayLackSegment || lostProducers):
-		return errors.Join(l.mark(&l.unproven, unprovenName), l.Doubt())
+		return l.markUnproven()
 	case found || len(l.segments) == 1:
 		return nil
 	}
@@ -128,6 +128,9 @@ func (l *Log) loadInventory(start int64) error {
 // A truncation or [Log.ProducersBefore] can discover the latter too. Usually nothing is missing. The log is usable, but
 // should be recopied from another replica if there is one. It stays unproven until then, even across restarts.
 func (l *Log) Unproven() bool { return l.unproven.Load() }
+
+// markUnproven records that recovery has found the log to be [Log.Unproven].
+func (l *Log) markUnproven() error { return errors.Join(l.mark(&l.unproven, unprovenName), l.Doubt()) }
 
 // LostSegment describes a full segment that was missing or too short when the log was opened, or returns nil. The
 // other segments can be used. Call [Log.Fence] if another replica can replace the log, and otherwise [Log.AcceptLoss].

@@ -96,7 +96,10 @@ func (l *Log) finishLoad(snapshots []int64) error {
 		if err := l.prepareReset(); err != nil {
 			return err
 		}
-		return l.restartAt(l.start.Load(), "")
+		if err := l.restartAt(l.start.Load(), ""); err != nil {
+			return err
+		}
+		return l.markUnproven() // it ends where the intact replicas may end, but has forgotten the producers
 	}
 	l.epochs.truncateStart(l.start.Load())
 	if l.Damaged() != nil {
@@ -121,7 +124,10 @@ func (l *Log) loadEmpty(start int64) error {
 			return err
 		}
 	}
-	return l.beginAt(start, false)
+	if err := l.beginAt(start, false); err != nil || start == 0 {
+		return err
+	}
+	return l.markUnproven() // the producers were lost with the segments
 }
 
 // beginAt creates the first segment of a log that has none. If durably is true, it also syncs the directory.

@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"errors"
+	"path"
 	"slices"
 	"testing"
 
@@ -115,5 +116,28 @@ func TestProducersSurviveDamageToTheFirstSnapshot(t *testing.T) {
 		if got := mustOpen(t, disk, smallConfig()).Producers(); len(got) != 1 {
 			t.Errorf("damaged before the deletion: %v. The log has the producers %+v", damagedFirst, got)
 		}
+	}
+}
+
+// If all records have been deleted, a log that loses its segment still ends where the other replicas do. It must not pass for
+// their equal, because an election could then make the partition forget its producers.
+func TestLogThatLosesItsDeletedRecordsIsUnproven(t *testing.T) {
+	for name, lose := range map[string]func(disk vfs.FS, dir, segment string) error{
+		"missing": func(disk vfs.FS, dir, segment string) error { return disk.Remove(path.Join(dir, segment)) },
+		"emptied": func(disk vfs.FS, dir, segment string) error { return vfs.ReplaceFile(disk, dir, segment, nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfs.NewMem()
+			l := mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1)
+			mustAppend(t, l, idempotentBatch(7, 0, 0, 5))
+			mustSucceed(t, l.AdvanceStart(5))
+			disk = disk.Kill()
+			mustSucceed(t, lose(disk, l.Dir(), segmentName(0, logSuffix)))
+
+			l = mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1)
+			if l.EndOffset() != 5 || !l.Unproven() {
+				t.Errorf("the log ends at %d, and Unproven is %v", l.EndOffset(), l.Unproven())
+			}
+		})
 	}
 }
