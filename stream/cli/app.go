@@ -44,15 +44,6 @@ func confirm(ctx context.Context, s *command.Session, warnings []string, questio
 	return nil
 }
 
-// explainInterrupt returns the error for an operation that has failed with err. Ctrl-C normally isn't an error, but the operation
-// may have work left.
-func explainInterrupt(ctx context.Context, operation string, err error) error {
-	if ctx.Err() != nil {
-		return fmt.Errorf("the %s was interrupted: run it again", operation)
-	}
-	return err
-}
-
 func appReset(c *command.Connection) *cobra.Command {
 	var to string
 	var dryRun, yes bool
@@ -116,7 +107,7 @@ func resetApp(ctx context.Context, s *command.Session, cfg stream.Config, option
 	}
 	report, err := admin.Reset(ctx, cfg, options)
 	if err != nil {
-		return explainInterrupt(ctx, "reset", err)
+		return err
 	}
 	return s.Print(report, func(w io.Writer) { printReset(w, report, options.DryRun, !asked) })
 }

@@ -31,7 +31,7 @@ one of the topics will refuse to start.`,
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
 			report, err := admin.Prune(ctx, appConfig(s, args[0]), options)
 			if err != nil {
-				return explainInterrupt(ctx, "prune", err)
+				return err
 			}
 			return s.Print(report, func(w io.Writer) { printPrune(w, report, options) })
 		}),

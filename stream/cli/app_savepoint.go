@@ -47,7 +47,7 @@ If a save is interrupted, run the command again.`,
 			}
 			report, err := admin.Save(ctx, appConfig(s, args[0]), args[1], options)
 			if err != nil {
-				return explainInterrupt(ctx, "save", err)
+				return err
 			}
 			result := fmt.Sprintf("saved %s to %s", strings.Join(report.Apps, ", "), args[1])
 			if options.DryRun {
@@ -133,7 +133,7 @@ If a restore is interrupted, run the command again. The app won't start until th
 			if !options.DryRun && !yes {
 				planned, err := admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{Apps: options.Apps, DryRun: true})
 				if err != nil {
-					return explainInterrupt(ctx, "restore", err)
+					return err
 				}
 				if err := confirm(ctx, s, planned.Warnings, "Restore the app?", "restore the app anyway"); err != nil {
 					return err
@@ -142,7 +142,7 @@ If a restore is interrupted, run the command again. The app won't start until th
 			}
 			report, err := admin.Restore(ctx, cfg, args[0], options)
 			if err != nil {
-				return explainInterrupt(ctx, "restore", err)
+				return err
 			}
 			return s.Print(report, func(w io.Writer) { printRestore(w, report, options.DryRun, asked) })
 		}),

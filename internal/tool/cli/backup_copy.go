@@ -42,7 +42,7 @@ fails or is killed, that topic stays. Delete both topics, and copy again.`,
 		Args:    cobra.ExactArgs(3),
 		RunE: c.Connected(func(ctx context.Context, s *command.Session, args []string) error {
 			err := copyFromBackup(ctx, &undeletion{Session: s, apps: apps, fromStart: fromStart}, args[0], args[1], args[2], at)
-			if err != nil && ctx.Err() != nil { // hide the cause, or the interruption would pass for a success
+			if err != nil && ctx.Err() != nil { // keep the advice, which command.ErrInterrupted would replace
 				return errors.New("interrupted: " + err.Error())
 			}
 			return err

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -57,6 +58,11 @@ func TestProduceAndConsume(t *testing.T) {
 	defer stop()
 	if _, err := l.Try(ctx, "", "consume", topic, "--from", "end"); err != nil {
 		t.Errorf("an interrupted consume says %v", err)
+	}
+	for _, args := range [][]string{{"consume", topic, "--until-end"}, {"topic", "delete", topic, "--yes"}} {
+		if _, err := l.Try(ctx, "", args...); !errors.Is(err, command.ErrInterrupted) {
+			t.Errorf("%v says %v after an interruption", args, err)
+		}
 	}
 }
 

@@ -66,6 +66,9 @@ The command decodes keys and values as the web console does, unless you set --ra
 			err = f.Run(cmd, func(ctx context.Context, s *command.Session) error {
 				return f.consume(ctx, s, apps, args[0], parsed, cmd.ErrOrStderr())
 			})
+			if errors.Is(err, command.ErrInterrupted) && !f.untilEnd && f.count == 0 {
+				return nil // there is no other way to stop
+			}
 			if _, ok := errors.AsType[*client.UnreadableError](err); ok {
 				return fmt.Errorf("%w. If no replica has these records, --skip-unreadable continues after them", err)
 			}

@@ -82,7 +82,10 @@ func (c *Connection) Resolve() (err error) {
 	return err
 }
 
-// Run connects to the cluster and calls do. It returns nil if the user interrupts the command.
+// ErrInterrupted is the error of a command that a signal has stopped. A script must not take that for a success.
+var ErrInterrupted = errors.New("the command was interrupted, and may have work left: run it again")
+
+// Run connects to the cluster and calls do. If a signal stops do, Run returns [ErrInterrupted].
 func (c *Connection) Run(cmd *cobra.Command, do func(ctx context.Context, s *Session) error) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -121,8 +124,11 @@ func (c *Connection) Run(cmd *cobra.Command, do func(ctx context.Context, s *Ses
 		err = fmt.Errorf("no broker answers at %s: start one with `leat broker`, or name another with --bootstrap: %w",
 			strings.Join(c.Cluster.Bootstrap, ", "), errors.Unwrap(err))
 	}
-	if err == nil || (ctx.Err() != nil && errors.Is(err, ctx.Err())) {
+	switch {
+	case err == nil:
 		return nil
+	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
+		return ErrInterrupted
 	}
 	return Plain(err)
 }
