@@ -123,10 +123,14 @@ func (l *Log) loadInventory(start int64) error {
 	return l.takeInventory()
 }
 
-// Unproven reports whether the log lacks proof that it is complete. Either it was opened without an inventory file and
-// its offsets can't rule out a missing segment, or it has lost the snapshot of the producers in its removed segments.
-// A truncation or [Log.ProducersBefore] can discover the latter too. Usually nothing is missing. The log is usable, but
-// should be recopied from another replica if there is one. It stays unproven until then, even across restarts.
+// Unproven reports whether the log lacks proof that it is complete. There are three causes:
+//   - The log was opened without an inventory file, and its offsets can't rule out a missing segment.
+//   - The log has lost the snapshot of the producers in its removed segments. A truncation or [Log.ProducersBefore] can
+//     discover that too.
+//   - Recovery found that the log ended before its start offset, and restarted it there without any producers.
+//
+// Usually nothing is missing. The log is usable, but should be recopied from another replica if there is one. It stays
+// unproven until then, even across restarts.
 func (l *Log) Unproven() bool { return l.unproven.Load() }
 
 // markUnproven records that recovery has found the log to be [Log.Unproven].
