@@ -2,7 +2,6 @@ package window
 
 import (
 	"bytes"
-	"cmp"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
@@ -37,20 +36,7 @@ func (s *storedWindows) EmitRows(from []byte, stop func(key []byte) bool) error 
 		}
 		from = s.skipExpired(from, clock.Actual-s.windows.Retention)
 	}
-	var failed error // from decoding, or from a downstream operator
-	cell := s.Cells.NewEntry().Cell
-	err := s.Store.Scan(from, nil, false, func(key, row []byte) bool {
-		w, raw, isWindow := s.split(key)
-		if !isWindow || stop(key) {
-			return !isWindow
-		}
-		timestamp, err := s.Decode(cell, row)
-		if failed = s.Broken(cmp.Or(err, s.Cells.DecodeKey(cell, raw))); failed == nil {
-			failed = s.emit(cell, w, true, timestamp)
-		}
-		return failed == nil
-	})
-	return cmp.Or(failed, s.Broken(err))
+	return s.EachPair(nil, from, stop, s.DifferenceEmitter(s.split, s.emit))
 }
 
 // EmitDifferences implements [run.RowSource]. It skips windows that have expired from either store. They would

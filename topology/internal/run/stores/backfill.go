@@ -9,43 +9,33 @@ import (
 
 // EmitRows implements [run.RowSource].
 func (c *KeyValueCache) EmitRows(from []byte, stop func(key []byte) bool) error {
-	return c.emitRows(from, stop, func(to AnyCell, key, row []byte) (raw []byte, timestamp int64, err error) {
-		timestamp, err = c.Decode(to, row)
-		return run.NotNil(key), timestamp, err
-	})
+	return c.EachPair(nil, from, stop, c.DifferenceEmitter(c.wholeKey, c.emitRow))
 }
 
 // EmitRows implements [run.RowSource]. It emits the latest version of each key.
 func (v *versions) EmitRows(from []byte, stop func(key []byte) bool) error {
-	return v.emitRows(from, stop, func(to AnyCell, key, row []byte) (raw []byte, timestamp int64, err error) {
+	cell := v.Cells.NewEntry().Cell
+	return v.EachPair(nil, from, stop, func(key, _, row []byte) error {
 		raw, timestamp, isVersion := statekey.SplitVersionKey([]byte{}, key)
 		if !isVersion {
-			return nil, 0, nil
+			return nil
 		}
 		if _, replaced, err := statekey.VersionAfter(v.Store, raw, timestamp); err != nil || replaced {
-			return nil, 0, err
+			return v.Broken(err)
 		}
-		if present, err := v.decodeVersion(to, row); err != nil || !present {
-			return nil, 0, err
+		if present, err := v.decodeVersion(cell, row); err != nil || !present || v.leaveToFlush(raw) {
+			return v.Broken(err)
 		}
-		return raw, timestamp, nil
+		if err := v.Cells.DecodeKey(cell, raw); err != nil {
+			return v.Broken(run.Wrap("stored key", err))
+		}
+		return v.emitRow(cell, run.Window{}, true, timestamp)
 	})
 }
 
-// emitRows scans the store and emits each row. decode fills a cell from the row, and returns the table's encoded key,
-// or nil to skip the row.
-func (c *KeyValueCache) emitRows(from []byte, stop func([]byte) bool, decode func(to AnyCell, key, row []byte) ([]byte, int64, error)) error {
-	cell := c.Cells.NewEntry().Cell
-	return c.EachPair(nil, from, stop, func(key, _, row []byte) error {
-		raw, timestamp, err := decode(cell, key, row)
-		if err != nil || raw == nil || c.leaveToFlush(raw) {
-			return c.Broken(err)
-		}
-		if err := c.Cells.DecodeKey(cell, raw); err != nil {
-			return c.Broken(run.Wrap("stored key", err))
-		}
-		return c.emitRow(cell, run.Window{}, true, timestamp)
-	})
+// wholeKey splits a store key for [Rows.DifferenceEmitter]. It skips the keys that the next flush will emit.
+func (c *KeyValueCache) wholeKey(key []byte) (run.Window, []byte, bool) {
+	return run.Window{}, run.NotNil(key), !c.leaveToFlush(key)
 }
 
 // leaveToFlush reports whether a key has a cached update, and if so, makes sure that the next flush emits the key even

@@ -18,10 +18,7 @@ func (c *KeyValueCache) EmitDifferences(previous run.Previous, from []byte, stop
 
 func (c *KeyValueCache) emitDifferences(previous run.Previous, after rowCursor, stop func(key []byte) bool) error {
 	before := rowCursor{store: previous, from: after.from, isVersioned: previous.Kind == state.Versioned}
-	wholeKey := func(key []byte) (run.Window, []byte, bool) {
-		return run.Window{}, run.NotNil(key), !c.leaveToFlush(key)
-	}
-	return c.merge(before, after, stop, c.DifferenceEmitter(wholeKey, c.emitRow))
+	return c.merge(before, after, stop, c.DifferenceEmitter(c.wholeKey, c.emitRow))
 }
 
 // EachPair visits each key in the store or in previous, which may be nil. A missing row is nil.
