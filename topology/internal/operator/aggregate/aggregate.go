@@ -6,6 +6,7 @@ import (
 	"reflect"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -181,4 +182,21 @@ func MergeEncoded[A any](values run.Serde[A], merge Merger[A]) func(a, b []byte)
 		}
 		return values.Append([]byte{}, x)
 	}
+}
+
+// SplitKey parses a store key into a window and a record key. It returns false for the clock row.
+func (w *Windows) SplitKey(key []byte) (window run.Window, raw []byte, isWindow bool) {
+	if w.Sessions {
+		window.Start, window.End, raw, isWindow = statekey.SplitSessionKey(key)
+		return window, raw, isWindow && window.Start >= 0 && window.End >= 0
+	}
+	window.Start, raw, isWindow = statekey.SplitWindowKey(key)
+	if !isWindow || window.Start < 0 {
+		return window, nil, false
+	}
+	window.End = window.Start + w.Size
+	if w.Calendar != nil {
+		window.End = w.Calendar.Window(window.Start).End
+	}
+	return window, raw, true
 }

@@ -41,7 +41,8 @@ func (b *buckets) openBuckets(cache *stores.WindowCache) error {
 	if found && len(row) == 8 {
 		b.stored = max(1, int64(binary.BigEndian.Uint64(row)))
 		b.bucket = max(1, b.bucket/b.stored) * b.stored
-		cache.Keep(b.span+b.bucket, b.bucket)
+		cache.Clock.Retention = b.span + b.bucket
+		cache.Clock.Step = b.bucket
 	}
 	return cache.Clock.Open() // rows may expire only at a flush, when a rebuild's bounds are known
 }

@@ -36,7 +36,7 @@ func (s *storedWindows) EmitRows(from []byte, stop func(key []byte) bool) error 
 		}
 		from = s.skipExpired(from, clock.Actual-s.windows.Retention)
 	}
-	return s.EachPair(nil, from, stop, s.DifferenceEmitter(s.split, s.emit))
+	return s.EachPair(nil, from, stop, s.DifferenceEmitter(s.windows.SplitKey, s.emit))
 }
 
 // EmitDifferences implements [run.RowSource]. It skips windows that have expired from either store. They would
@@ -54,7 +54,7 @@ func (s *storedWindows) EmitDifferences(previous run.Previous, from []byte, stop
 	if s.node.KeepsClosed { // the older windows are only for keyed outputs
 		from = s.skipExpired(from, before.Actual-s.windows.Retention)
 	}
-	return s.EachPair(previous, from, stop, s.DifferenceEmitter(s.split, s.emit))
+	return s.EachPair(previous, from, stop, s.DifferenceEmitter(s.windows.SplitKey, s.emit))
 }
 
 // clockOf reads the clock row of the operator's store, or of its predecessor.
@@ -77,21 +77,4 @@ func (s *storedWindows) firstKept(cutoff int64) int64 {
 		return max(0, cutoff)
 	}
 	return max(0, cutoff+1)
-}
-
-// split parses a store key into a window and a record key. It returns false for the clock row.
-func (s *storedWindows) split(key []byte) (w run.Window, raw []byte, isWindow bool) {
-	if s.windows.Sessions {
-		w.Start, w.End, raw, isWindow = statekey.SplitSessionKey(key)
-		return w, raw, isWindow && w.Start >= 0 && w.End >= 0
-	}
-	w.Start, raw, isWindow = statekey.SplitWindowKey(key)
-	if !isWindow || w.Start < 0 {
-		return w, nil, false
-	}
-	w.End = w.Start + s.windows.Size
-	if s.windows.Calendar != nil {
-		w.End = s.windows.Calendar.Window(w.Start).End
-	}
-	return w, raw, true
 }

@@ -146,7 +146,7 @@ func (d *distinct) rowOf(raw []byte) (distinctRow, error) {
 }
 
 // recent reports whether a page belongs to one of the last two windows.
-func (d *distinct) recent(p *stores.Page) bool { return d.Clock.Time-p.Start < d.Retention }
+func (d *distinct) recent(p *stores.Page) bool { return d.Clock.Time-p.Start < d.Clock.Retention }
 
 // remember adds a key to the last window.
 func (d *distinct) remember(raw []byte, row distinctRow) error {

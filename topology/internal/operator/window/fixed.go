@@ -63,7 +63,7 @@ func (a *windowedAggregation) firstWindow(timestamp int64) int64 {
 	if a.calendar != nil {
 		return a.calendarWindow(timestamp).Start
 	}
-	return aggregate.FirstWindow(timestamp, a.size, a.cache.Advance)
+	return aggregate.FirstWindow(timestamp, a.size, a.cache.Clock.Step)
 }
 
 // end returns the end of the window that starts at start.
@@ -83,7 +83,7 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 	late, missed := true, false
 	a.staged = a.staged[:0]
 	var closes int64
-	for start := a.firstWindow(timestamp); start <= timestamp; start += a.cache.Advance {
+	for start := a.firstWindow(timestamp); start <= timestamp; start += a.cache.Clock.Step {
 		closes = a.end(start) + a.grace
 		if closes <= a.cache.Clock.Time || a.cache.Clock.Reached(closes) {
 			missed = missed || a.cache.Clock.Missed(closes)
@@ -103,7 +103,7 @@ func (a *windowedAggregation) process(raw []byte, timestamp int64) error {
 			from = e.Cell
 		}
 		if a.atomic {
-			if err := a.stage(e, from, start+a.cache.Advance > timestamp); err != nil {
+			if err := a.stage(e, from, start+a.cache.Clock.Step > timestamp); err != nil {
 				return a.failed(err)
 			}
 			continue
@@ -210,7 +210,7 @@ func (a *windowedAggregation) closeSome() (more bool, err error) {
 		if err := a.emitWindow(p); err != nil {
 			return false, err
 		}
-		if a.keepsClosed || p.Start+a.cache.Retention > closes { // the store retains the window, so write its final values
+		if a.keepsClosed || p.Start+a.cache.Clock.Retention > closes { // the store retains the window, so write its final values
 			if err := a.flushWindows(); err != nil {
 				return false, err
 			}

@@ -13,7 +13,7 @@ import (
 // Resend implements [run.WindowSource].
 func (s *storedWindows) Resend(r *run.Resender, previous plan.Store, from []byte, stop func(key []byte) bool) error {
 	ends := func(key []byte) bool {
-		w, _, isWindow := s.split(key)
+		w, _, isWindow := s.windows.SplitKey(key)
 		hasCaughtUp := r.InOrder && (!isWindow || s.isOpen(w))
 		return hasCaughtUp || stop(key)
 	}
@@ -22,7 +22,7 @@ func (s *storedWindows) Resend(r *run.Resender, previous plan.Store, from []byte
 	r.AreSameWindow = s.areSameWindow
 	cell := s.Cells.NewEntry().Cell
 	return s.EachPair(previous, s.skipExpired(from, s.clock.Cutoff()), ends, func(key, was, now []byte) error {
-		w, raw, isWindow := s.split(key)
+		w, raw, isWindow := s.windows.SplitKey(key)
 		isPartial := hasPartial && w.Start <= partialUntil
 		keepsResult := isPartial || s.closes(w) <= r.FrozenUntil
 		if !isWindow || (keepsResult && !r.IsSurveying()) {
@@ -54,8 +54,8 @@ func (s *storedWindows) areSameWindow(a, b []byte) bool {
 	if !s.windows.Sessions {
 		return bytes.Equal(a, b)
 	}
-	first, firstKey, _ := s.split(a)
-	second, secondKey, _ := s.split(b)
+	first, firstKey, _ := s.windows.SplitKey(a)
+	second, secondKey, _ := s.windows.SplitKey(b)
 	return bytes.Equal(firstKey, secondKey) && first.Start <= second.End && second.Start <= first.End
 }
 

@@ -114,7 +114,7 @@ func (a *slidingAggregation) findNear(raw []byte, timestamp int64) {
 	a.near.all = of.list
 	for _, p := range slices.Backward(of.until(timestamp + 1)) {
 		switch w := p.window; {
-		case w.End+a.spans.keep < a.spans.clock.Time, w.Start < timestamp-2*a.spans.difference:
+		case w.End+a.spans.windows.Keep < a.spans.clock.Time, w.Start < timestamp-2*a.spans.difference:
 			return
 		case w.Start == timestamp+1:
 			a.near.right = true

@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/minheap"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/operator/aggregate"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -73,19 +72,16 @@ type spans struct {
 	stores.Rows
 	spilledSpans
 	fold *fold
-	kind state.Kind
+	// A window closes when event time passes its end plus windows.Closing, and can be dropped from memory after its end plus
+	// windows.Keep. Its row stays in the store for windows.Retention after a session's end, or after a sliding window's start.
+	windows aggregate.Windows
 	// clock determines which windows are closed. It follows watermark, but waits for spilled windows to be loaded before
 	// it passes their closing time.
 	clock     stores.EventClock
 	watermark int64
-	// grace is how far a record may lag its partition time.
-	grace int64
 	// difference is the length of sliding windows, and 0 for sessions.
 	difference int64
-	// A window closes when event time passes end+closing, and can be dropped from memory after end+keep. Its row stays in
-	// the store until end+retention for a session, or start+retention for a sliding window.
-	closing, keep, retention int64
-	keys                     map[string]*spansOf
+	keys       map[string]*spansOf
 	// due queues the open windows that aren't spilled, in closing order. old lists the closed windows that new records
 	// may still need, sorted by end.
 	due minheap.Heap[dueSpan]
@@ -98,8 +94,7 @@ type spans struct {
 
 func newSpans(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *spans {
 	s := &spans{
-		Rows: stores.NewRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, kind: n.Store.Kind,
-		grace: w.Grace, closing: w.Closing, keep: w.Keep, retention: w.Retention, keys: map[string]*spansOf{},
+		Rows: stores.NewRows(i, n, f.cells, reflect.TypeFor[span]().Size()), fold: f, windows: w, keys: map[string]*spansOf{},
 	}
 	s.spilledSpans = newSpilledSpans(i.Ctx.Store(n.IndexStore().Name), s.Limit)
 	s.watermark = plan.NoTime
@@ -111,7 +106,7 @@ func newSpans(i *run.Instance, n *graph.Node, w aggregate.Windows, f *fold) *spa
 
 // rowKey returns the key of a window in the store. It is valid until the next call.
 func (s *spans) rowKey(w run.Window, raw string) []byte {
-	if s.kind == state.Session {
+	if s.windows.Sessions {
 		s.KeyBuf = statekey.SessionKey(s.KeyBuf[:0], w.Start, w.End, nil)
 	} else {
 		s.KeyBuf = statekey.WindowKey(s.KeyBuf[:0], w.Start, nil)
@@ -121,10 +116,10 @@ func (s *spans) rowKey(w run.Window, raw string) []byte {
 }
 
 // closed reports whether a window is closed at a time.
-func (s *spans) closed(w run.Window, now int64) bool { return w.End+s.closing < now }
+func (s *spans) closed(w run.Window, now int64) bool { return w.End+s.windows.Closing < now }
 
 // lateAt returns the partition time from which a record is late. A record that is not late never touches a closed window.
-func (s *spans) lateAt(timestamp int64) int64 { return timestamp + s.grace + 1 }
+func (s *spans) lateAt(timestamp int64) int64 { return timestamp + s.windows.Grace + 1 }
 
 // Follow implements run.Timed.
 func (s *spans) Follow(watermark int64) {
@@ -132,7 +127,7 @@ func (s *spans) Follow(watermark int64) {
 	s.catchUp()
 }
 
-func (s *spans) catchUp() { s.clock.SkipTo(min(s.watermark, s.horizon+s.closing)) }
+func (s *spans) catchUp() { s.clock.SkipTo(min(s.watermark, s.horizon+s.windows.Closing)) }
 
 // Hold implements run.Timed.
 func (s *spans) Hold(w plan.Watermark) plan.Watermark {
@@ -146,7 +141,7 @@ func (s *spans) Hold(w plan.Watermark) plan.Watermark {
 		end = min(end, s.due[0].window.End)
 	}
 	if s.fold.onClose && end != noHorizon {
-		w.Due = s.clock.When(end + s.closing + 1)
+		w.Due = s.clock.When(end + s.windows.Closing + 1)
 	}
 	return w
 }
@@ -159,7 +154,7 @@ func (s *spans) Open() error {
 	if err := s.clock.DeleteRestored(); err != nil {
 		return err
 	}
-	from := max(0, s.clock.Stored-s.keep-s.difference)
+	from := max(0, s.clock.Stored-s.windows.Keep-s.difference)
 	return stores.EachRow(s.I, s.Operator, s.Store, statekey.WindowKey(nil, from, nil), s.horizonRow(), func(key, value []byte) error {
 		p, err := s.openRow(key, value)
 		if err == nil {
@@ -171,14 +166,7 @@ func (s *spans) Open() error {
 
 // openRow creates the span for a row of the store.
 func (s *spans) openRow(row, value []byte) (*span, error) {
-	var w run.Window
-	var raw []byte
-	if s.kind == state.Session {
-		w.Start, w.End, raw, _ = statekey.SplitSessionKey(row)
-	} else {
-		w.Start, raw, _ = statekey.SplitWindowKey(row)
-		w.End = w.Start + s.difference
-	}
+	w, raw, _ := s.windows.SplitKey(row)
 	if len(value) < stores.TimestampSize {
 		return nil, stores.ErrTooShort
 	}
@@ -338,7 +326,7 @@ func (s *spans) closeLoaded(now int64) error {
 			s.due.Push(dueSpan{p.window, p})
 			continue
 		}
-		s.clock.SkipTo(p.window.End + s.closing + 1)
+		s.clock.SkipTo(p.window.End + s.windows.Closing + 1)
 		p.closed = true
 		s.old = append(s.old, p)
 		if !s.fold.onClose {
@@ -350,7 +338,7 @@ func (s *spans) closeLoaded(now int64) error {
 		if err := s.emitSpan(p); err != nil {
 			return err
 		}
-		if s.retention <= s.closing && !s.fold.keepsClosed {
+		if s.windows.Retention <= s.windows.Closing && !s.fold.keepsClosed {
 			p.dirty = false // don't write a row that would expire immediately
 		}
 	}
@@ -371,7 +359,7 @@ func (s *spans) EmitOpen() error {
 func (s *spans) emitSpan(p *span) error {
 	if s.fold.onClose {
 		defer func(current plan.Stamp) { s.I.Stamp = current }(s.I.Stamp)
-		s.I.Stamp = s.clock.Closing(p.window.End+s.closing+1, p.of.raw, p.window.Start)
+		s.I.Stamp = s.clock.Closing(p.window.End+s.windows.Closing+1, p.of.raw, p.window.Start)
 	}
 	return s.fold.emit(p.cell, p.window, true, p.timestamp)
 }
@@ -390,7 +378,7 @@ func (s *spans) Flush() error {
 // dropOld removes the closed spans that are no longer needed from memory. None of them may be dirty.
 func (s *spans) dropOld() {
 	old := 0
-	for ; old < len(s.old) && s.old[old].window.End+s.keep < s.clock.Time; old++ {
+	for ; old < len(s.old) && s.old[old].window.End+s.windows.Keep < s.clock.Time; old++ {
 		if p := s.old[old]; !p.gone {
 			s.drop(p)
 		}
@@ -448,7 +436,7 @@ func (s *spans) flushDirty() error {
 // remove deletes one of a span's rows. It also emits a tombstone, unless the aggregation emits on close.
 func (s *spans) remove(p *span, w run.Window) error {
 	timestamp := w.End
-	if s.kind == state.Window {
+	if s.windows.Sliding {
 		timestamp = p.timestamp
 	}
 	if s.isSpilled(w) {

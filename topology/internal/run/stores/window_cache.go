@@ -19,27 +19,19 @@ type WindowCache struct {
 	// Unlisted marks where Pages becomes incomplete: open windows that start at or after it may exist only in the store.
 	// It is AllListed if Pages is complete.
 	Unlisted int64
-	// The store keeps windows for Retention after their start. Windows start at multiples of Advance.
-	Retention, Advance int64
 }
 
 // AllListed is the value of [WindowCache.Unlisted] when every open window has a page.
 const AllListed = math.MaxInt64
 
-// NewWindowCache returns the cache for the store of a node. retention and advance are in milliseconds.
+// NewWindowCache returns the cache for the store of a node. The store keeps windows for retention after their start, and
+// windows start at multiples of advance. Both are in milliseconds.
 func NewWindowCache(i *run.Instance, n *graph.Node, cells *CellType, retention, advance int64) WindowCache {
 	c := WindowCache{cache: newCache(i, n, cells, true), Unlisted: AllListed}
 	c.Clock = NewEventClock(i, n, c.Store, statekey.WindowKey(nil, ClockRowStart, nil))
-	c.Keep(retention, advance)
-	return c
-}
-
-// Keep sets Retention and Advance. Call it before OpenClock.
-func (c *WindowCache) Keep(retention, advance int64) {
-	c.Retention = retention
-	c.Advance = advance
 	c.Clock.Retention = retention
 	c.Clock.Step = advance
+	return c
 }
 
 // PageOrder compares a page with the start of a window, for a binary search.
