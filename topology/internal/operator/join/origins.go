@@ -109,16 +109,14 @@ func (o *origins) encode(buffer []byte) []byte {
 //
 //go:noinline
 func OriginValues(results run.Format) plan.Rewriter {
-	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
-		e := stores.EditRow(row, convert)
+	return stores.Editing(func(e *stores.RowEditor) {
 		e.Keep(stores.TimestampSize)
 		e.KeepSized()
 		for e.HasMore() {
 			e.KeepSized()
 			e.ConvertSized(results)
 		}
-		return e.Result()
-	}
+	})
 }
 
 // Origins creates the operator that passes the responses to the table of results, which is its only reader.

@@ -179,8 +179,7 @@ func decodeJoinRecord[V any](list []joinRecord[V], src []byte) ([]joinRecord[V],
 //
 //go:noinline
 func StreamValues(first, second run.Format) plan.Rewriter {
-	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
-		e := stores.EditRow(row, convert)
+	return stores.Editing(func(e *stores.RowEditor) {
 		e.Keep(stores.TimestampSize)
 		ofFirst := binary.BigEndian.Uint32(e.Keep(4))
 		for n := uint32(0); e.HasMore(); n++ {
@@ -191,8 +190,7 @@ func StreamValues(first, second run.Format) plan.Rewriter {
 				e.ConvertSized(second)
 			}
 		}
-		return e.Result()
-	}
+	})
 }
 
 // withoutPartner yields the timestamp of each unmatched record in a stored row, and whether the record is from the second stream.

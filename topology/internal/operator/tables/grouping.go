@@ -128,13 +128,11 @@ func (s contributionSerde[K, V]) Decode(src []byte) (*contribution, error) {
 //
 //go:noinline
 func ContributionValues(values run.Format) plan.Rewriter {
-	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
-		e := stores.EditRow(row, convert)
+	return stores.Editing(func(e *stores.RowEditor) {
 		e.Keep(stores.TimestampSize)
 		e.KeepSized()
 		e.ConvertRest(values)
-		return e.Result()
-	}
+	})
 }
 
 // Grouping describes a table whose rows are grouped by a new key.

@@ -125,24 +125,20 @@ func RowOwner(_, row []byte) (plan.Owner, error) {
 //
 //go:noinline
 func RowValues(values run.Format) plan.Rewriter {
-	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
-		e := stores.EditRow(row, convert)
+	return stores.Editing(func(e *stores.RowEditor) {
 		e.Keep(rowHeader)
 		convertField(e, serde.Bytes) // the key
 		convertField(e, values)
-		return e.Result()
-	}
+	})
 }
 
 // FieldValues returns the [plan.Rewriter] for rows that consist of one field from [AppendField].
 //
 //go:noinline
 func FieldValues(values run.Format) plan.Rewriter {
-	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
-		e := stores.EditRow(row, convert)
+	return stores.Editing(func(e *stores.RowEditor) {
 		convertField(e, values)
-		return e.Result()
-	}
+	})
 }
 
 func convertField(e *stores.RowEditor, values run.Format) {

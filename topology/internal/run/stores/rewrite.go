@@ -83,6 +83,15 @@ func ValueAt(header int, values run.Format) plan.Rewriter {
 	}
 }
 
+// Editing returns the [plan.Rewriter] that lets edit go through the fields of each row.
+func Editing(edit func(*RowEditor)) plan.Rewriter {
+	return func(_, row []byte, convert plan.Convert) ([]byte, error) {
+		e := EditRow(row, convert)
+		edit(e)
+		return e.Result()
+	}
+}
+
 // TableValues returns the [plan.Rewriter] for a table or a processor's store.
 //
 //go:noinline
