@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -85,7 +86,7 @@ func (in *Inlet) ValueEncoder(from int) func(dst []byte, value AnyField) ([]byte
 	i := in.I
 	t := in.records.value.goType
 	format := in.value.format.Name()
-	if t.Kind() != reflect.Struct || !strings.HasPrefix(format, "json(") || !hasSourceValues(i, from, format) || decodesItself(t, map[reflect.Type]bool{}) {
+	if t.Kind() != reflect.Struct || !strings.HasPrefix(format, "json(") || !hasSourceValues(i, from, format) || decodesItself(t) {
 		return in.value.append
 	}
 	copies := 0 // how many more values to copy before comparing again
@@ -107,28 +108,11 @@ func (in *Inlet) ValueEncoder(from int) func(dst []byte, value AnyField) ([]byte
 
 // decodesItself reports whether any part of a type, other than a time.Time, has a custom unmarshaler. Such a method
 // might generate a missing ID, so decoding the same bytes twice could give different values.
-func decodesItself(t reflect.Type, seen map[reflect.Type]bool) bool {
-	if seen[t] || t == reflect.TypeFor[time.Time]() {
-		return false
-	}
-	seen[t] = true
+func decodesItself(t reflect.Type) bool {
 	decoders := []reflect.Type{reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[json.UnmarshalerFrom](), reflect.TypeFor[encoding.TextUnmarshaler]()}
-	if slices.ContainsFunc(decoders, reflect.PointerTo(t).Implements) {
-		return true
-	}
-	switch t.Kind() {
-	case reflect.Struct:
-		for field := range t.Fields() {
-			if decodesItself(field.Type, seen) {
-				return true
-			}
-		}
-	case reflect.Map:
-		return decodesItself(t.Key(), seen) || decodesItself(t.Elem(), seen)
-	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return decodesItself(t.Elem(), seen)
-	}
-	return false
+	return slices.ContainsFunc(PartsOf(t), func(part reflect.Type) bool {
+		return part != timeType && slices.ContainsFunc(decoders, reflect.PointerTo(part).Implements)
+	})
 }
 
 // hasSourceValues reports whether a node always emits the current source record's value unchanged, and whether the
@@ -140,4 +124,24 @@ func hasSourceValues(i *Instance, node int, format string) bool {
 		return topic.ValueFormat == format && !topic.input.Unpacks()
 	}
 	return n.KeepsValues && !slices.ContainsFunc(n.Inputs, func(input int) bool { return !hasSourceValues(i, input, format) })
+}
+
+var timeType = reflect.TypeFor[time.Time]()
+
+// PartsOf returns t and the types of everything that can be reached from a t. A time.Time has no parts, because its location
+// never changes.
+func PartsOf(t reflect.Type) []reflect.Type {
+	return walk.From([]reflect.Type{t}, func(t reflect.Type) (parts []reflect.Type) {
+		switch kind := t.Kind(); {
+		case kind == reflect.Struct && t != timeType:
+			for field := range t.Fields() {
+				parts = append(parts, field.Type)
+			}
+		case kind == reflect.Map:
+			return []reflect.Type{t.Key(), t.Elem()}
+		case kind == reflect.Pointer, kind == reflect.Slice, kind == reflect.Array:
+			return []reflect.Type{t.Elem()}
+		}
+		return parts
+	})
 }

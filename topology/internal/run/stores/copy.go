@@ -2,7 +2,6 @@ package stores
 
 import (
 	"reflect"
-	"time"
 
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -12,7 +11,7 @@ import (
 //
 //go:noinline
 func Copier[A any](values run.Serde[A], mutable bool) func(A) (A, error) {
-	assignable := !mutable || plain(reflect.TypeFor[A]())
+	assignable := !mutable || len(referencesIn(reflect.TypeFor[A]())) == 0
 	null := run.NullCheck[A]()
 	var buf []byte
 	return func(v A) (_ A, err error) {
@@ -29,31 +28,11 @@ func Copier[A any](values run.Serde[A], mutable bool) func(A) (A, error) {
 	}
 }
 
-// plain reports whether assigning a value of type t makes a copy that shares no mutable memory.
-//
-//go:noinline
-func plain(t reflect.Type) bool {
-	switch kind := t.Kind(); kind {
-	case reflect.Array:
-		return plain(t.Elem())
-	case reflect.Struct:
-		for i := range t.NumField() {
-			if !plain(t.Field(i).Type) {
-				return false
-			}
-		}
-		return true
-	default:
-		return (kind >= reflect.Bool && kind <= reflect.Complex128) || kind == reflect.String
-	}
-}
-
 // MayShare reports whether a value of type a and a value of type b can point to the same mutable memory. For example, a list
 // of orders can share an order's map of items, but a set of strings can't.
 func MayShare(a, b reflect.Type) bool {
-	inA, inB := references{}, references{}
-	inA.add(a)
-	inB.add(b)
+	inA := referencesIn(a)
+	inB := referencesIn(b)
 	for r := range inA {
 		if inB[r] {
 			return true
@@ -69,26 +48,19 @@ type reference struct {
 	to   reflect.Type
 }
 
-type references map[reference]bool
-
-// add adds all references that can be reached from a value of type t.
-func (found references) add(t reflect.Type) {
-	switch t.Kind() {
-	case reflect.Interface, reflect.Func: // these can hold any value
-		found[reference{kind: reflect.Interface}] = true
-	case reflect.Array:
-		found.add(t.Elem())
-	case reflect.Struct:
-		if t == reflect.TypeFor[time.Time]() { // its location never changes
-			return
-		}
-		for i := range t.NumField() {
-			found.add(t.Field(i).Type)
-		}
-	case reflect.Pointer, reflect.Slice, reflect.Map:
-		if r := (reference{t.Kind(), t.Elem()}); !found[r] {
-			found[r] = true
-			found.add(t.Elem())
+// referencesIn returns all references that can be reached from a value of type t. If there are none, assigning such a value
+// makes an independent copy.
+//
+//go:noinline
+func referencesIn(t reflect.Type) map[reference]bool {
+	found := map[reference]bool{}
+	for _, part := range run.PartsOf(t) {
+		switch part.Kind() {
+		case reflect.Interface, reflect.Func, reflect.UnsafePointer: // these can hold any value
+			found[reference{kind: reflect.Interface}] = true
+		case reflect.Pointer, reflect.Slice, reflect.Map, reflect.Chan:
+			found[reference{part.Kind(), part.Elem()}] = true
 		}
 	}
+	return found
 }

@@ -24,4 +24,7 @@ func TestMayShare(t *testing.T) {
 			t.Errorf("an order and a %T: got %v", test.aggregate, got)
 		}
 	}
+	if !MayShare(reflect.TypeFor[*order](), reflect.TypeFor[map[*order]bool]()) {
+		t.Error("a set of pointers doesn't share memory with one of its keys")
+	}
 }
