@@ -68,7 +68,7 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 		}
 		return ranking.Add(entries, r.Value)
 	}
-	ranked := aggregateByWindow(starts, name, aggregator[G, KeyValue[K, V], []KeyValue[K, V]]{traits: traits{kind: "top", given: true}, serde: ranking.Serde(), step: step}, o).out
+	ranked := aggregateByWindow(starts, name, aggregator[G, KeyValue[K, V], []KeyValue[K, V]]{traits: traits{kind: "top", given: true}, serde: ranking, step: step}, o).out
 	s.t.graph.Nodes[ranked.node].Layout = "" // the rows hold rankings rather than plain values
 
 	op = ranked.pure("map", prop.NewKeys, prop.Updates, true, nil)

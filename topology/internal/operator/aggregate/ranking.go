@@ -13,6 +13,8 @@ import (
 )
 
 // Ranking keeps the entries with the greatest values. E is topology.KeyValue.
+//
+// It is also the serde of those entries, which it encodes as a sequence of length-prefixed keys and values.
 type Ranking[K, V any, E ~struct {
 	Key   K
 	Value V
@@ -42,50 +44,46 @@ func (r Ranking[K, V, E]) Add(entries []E, e E) ([]E, error) {
 	return slices.Concat(entries[:at], []E{e}, entries[at:min(len(entries), r.Size-1)]), nil
 }
 
-// Serde returns a serde that encodes a ranking as a sequence of length-prefixed keys and values.
-func (r Ranking[K, V, E]) Serde() run.Serde[[]E] { return rankingSerde[K, V, E](r) }
-
 // EntrySerde returns the serde of single entries, which are encoded like a ranking with one entry.
-func (r Ranking[K, V, E]) EntrySerde() run.Serde[E] { return entrySerde[E]{r.Serde()} }
+func (r Ranking[K, V, E]) EntrySerde() run.Serde[E] { return entrySerde[E]{r} }
 
-type rankingSerde[K, V any, E ~struct {
-	Key   K
-	Value V
-}] Ranking[K, V, E]
-
-func (s rankingSerde[K, V, E]) Name() string {
-	return "ranking(" + s.Key.Name() + "," + s.Value.Name() + ")"
+// Name implements Serde.
+func (r Ranking[K, V, E]) Name() string {
+	return "ranking(" + r.Key.Name() + "," + r.Value.Name() + ")"
 }
 
-func (s rankingSerde[K, V, E]) StoredTypes() []plan.StoredType {
-	return append([]plan.StoredType{stores.KeyType("ranked keys", s.Key)}, stores.ValueTypes("ranked values", s.Value)...)
+// StoredTypes describes the keys and values for the plan.
+func (r Ranking[K, V, E]) StoredTypes() []plan.StoredType {
+	return append([]plan.StoredType{stores.KeyType("ranked keys", r.Key)}, stores.ValueTypes("ranked values", r.Value)...)
 }
 
-func (s rankingSerde[K, V, E]) Append(dst []byte, entries []E) (_ []byte, err error) {
+// Append implements Serde.
+func (r Ranking[K, V, E]) Append(dst []byte, entries []E) (_ []byte, err error) {
 	for _, e := range entries {
-		if dst, err = stores.AppendSized(dst, s.Key, run.Pair[K, V](e).Key); err != nil {
+		if dst, err = stores.AppendSized(dst, r.Key, run.Pair[K, V](e).Key); err != nil {
 			return nil, err
 		}
-		if dst, err = stores.AppendSized(dst, s.Value, run.Pair[K, V](e).Value); err != nil {
+		if dst, err = stores.AppendSized(dst, r.Value, run.Pair[K, V](e).Value); err != nil {
 			return nil, err
 		}
 	}
 	return dst, nil
 }
 
-func (s rankingSerde[K, V, E]) Decode(src []byte) (entries []E, err error) {
+// Decode implements Serde.
+func (r Ranking[K, V, E]) Decode(src []byte) (entries []E, err error) {
 	for len(src) > 0 {
 		key, rest, hasKey := stores.CutSized(src)
 		value, rest, hasValue := stores.CutSized(rest)
 		if !hasKey || !hasValue {
-			return nil, fmt.Errorf("%w: %s: truncated entry", serde.ErrFormat, s.Name())
+			return nil, fmt.Errorf("%w: %s: truncated entry", serde.ErrFormat, r.Name())
 		}
 		var e run.Pair[K, V]
-		e.Key, err = s.Key.Decode(key)
+		e.Key, err = r.Key.Decode(key)
 		if err != nil {
 			return nil, err
 		}
-		e.Value, err = s.Value.Decode(value)
+		e.Value, err = r.Value.Decode(value)
 		if err != nil {
 			return nil, err
 		}
@@ -96,11 +94,11 @@ func (s rankingSerde[K, V, E]) Decode(src []byte) (entries []E, err error) {
 }
 
 // Rewrite converts the values for a migration.
-func (s rankingSerde[K, V, E]) Rewrite(encoded []byte, convert plan.Convert) ([]byte, error) {
+func (r Ranking[K, V, E]) Rewrite(encoded []byte, convert plan.Convert) ([]byte, error) {
 	e := stores.EditRow(encoded, convert)
 	for e.HasMore() {
 		e.KeepSized()
-		e.ConvertSized(s.Value)
+		e.ConvertSized(r.Value)
 	}
 	return e.Result()
 }

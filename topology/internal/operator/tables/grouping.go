@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // Change describes an update to a row of a grouped table: the value to remove from a group, and the value to add. At
@@ -67,61 +68,41 @@ func (s ChangeSerde[V]) Decode(src []byte) (c Change[V], err error) {
 	return c, err
 }
 
-// contribution is what a row of a table contributes to a group:
+// contribution is what a row of a table contributes to a group, or nil:
 //
 //	| key length (4) | key (n) | value (n) |
 //
 // It stays encoded in the cache. A decoded value could share a map or a slice with an upstream aggregate that is later
 // modified in place, and the grouping would then subtract the new value instead of the old one.
-type contribution struct{ encoded []byte }
+type contribution = []byte
 
-func (c *contribution) rawKey() []byte {
-	key, _, _ := stores.CutSized(c.encoded)
+func groupOf(c contribution) []byte {
+	key, _, _ := stores.CutSized(c)
 	return key
 }
 
-type contributionSerde[K, V any] struct {
-	key   run.Serde[K]
-	value run.Serde[V]
-}
-
-func (s contributionSerde[K, V]) join(key K, value V) (*contribution, error) {
-	encoded, err := stores.AppendSized(make([]byte, 0, 64), s.key, key)
+func (spec *Grouping[K, V, K2, V2]) encode(key K2, value V2) (contribution, error) {
+	encoded, err := stores.AppendSized(make([]byte, 0, 64), spec.NewKey, key)
 	if err != nil {
 		return nil, fmt.Errorf("new key: %w", err)
 	}
-	encoded, err = s.value.Append(encoded, value)
+	encoded, err = spec.NewValue.Append(encoded, value)
 	if err != nil {
 		return nil, fmt.Errorf("new value: %w", err)
 	}
-	return &contribution{encoded}, nil
+	return encoded, nil
 }
 
-func (s contributionSerde[K, V]) split(c *contribution) (key K, value V, err error) {
-	rawKey, rawValue, ok := stores.CutSized(c.encoded)
+func (spec *Grouping[K, V, K2, V2]) decode(c contribution) (key K2, value V2, err error) {
+	rawKey, rawValue, ok := stores.CutSized(c)
 	if !ok {
 		return key, value, fmt.Errorf("%w: the key of the group is truncated", errChange)
 	}
-	key, err = s.key.Decode(rawKey)
+	key, err = spec.NewKey.Decode(rawKey)
 	if err == nil {
-		value, err = s.value.Decode(rawValue)
+		value, err = spec.NewValue.Decode(rawValue)
 	}
 	return key, value, err
-}
-
-// Name implements Serde.
-func (s contributionSerde[K, V]) Name() string {
-	return "contribution(" + s.key.Name() + "," + s.value.Name() + ")"
-}
-
-// Append implements Serde.
-func (s contributionSerde[K, V]) Append(dst []byte, c *contribution) ([]byte, error) {
-	return append(dst, c.encoded...), nil
-}
-
-// Decode implements Serde.
-func (s contributionSerde[K, V]) Decode(src []byte) (*contribution, error) {
-	return &contribution{bytes.Clone(src)}, nil
 }
 
 // ContributionValues returns the [plan.Rewriter] for the store of a [Grouping].
@@ -143,9 +124,9 @@ type Grouping[K, V, K2, V2 any] struct {
 	NewValue run.Serde[V2]
 }
 
-// Format returns the name of the serde for the rows of the store.
+// Format names the layout of the rows of the store.
 func (spec *Grouping[K, V, K2, V2]) Format() string {
-	return contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}.Name()
+	return "contribution(" + spec.NewKey.Name() + "," + spec.NewValue.Name() + ")"
 }
 
 // Compile creates the operator, which turns row updates into group updates. It can't skip intermediate updates,
@@ -154,8 +135,7 @@ func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any 
 	next := run.Next[K2, Change[V2]](i, n)
 	in := run.NewInlet(i, n, run.Erase(spec.Input))
 	out := new(run.Record[K2, Change[V2]])
-	serde := contributionSerde[K2, V2]{spec.NewKey, spec.NewValue}
-	rows := stores.NewKeyedTable[K, *contribution](i, n, spec.Key, serde, stores.Discard)
+	rows := stores.NewKeyedTable(i, n, spec.Key, serde.Bytes, stores.Discard)
 	nullKey := run.NullCheck[K2]()
 	nullValue := run.NullCheck[V2]()
 	emit := func(key K2, c Change[V2], r *run.Record[K, V]) error {
@@ -169,26 +149,26 @@ func (spec *Grouping[K, V, K2, V2]) Compile(i *run.Instance, n *graph.Node) any 
 		}
 		var oldKey, newKey K2
 		var change Change[V2]
-		var now *contribution
+		var now contribution
 		if !in.NoValue(r) {
 			newKey, change.New = spec.F(r.Key, r.Value)
 			change.HasNew = !run.IsNull(nullKey, newKey) && !run.IsNull(nullValue, change.New)
 		}
 		if change.HasNew {
-			if now, err = serde.join(newKey, change.New); err != nil {
+			if now, err = spec.encode(newKey, change.New); err != nil {
 				return in.Handle(err, r)
 			}
 		}
 		before := rows.Cell(e).Value
 		change.HasOld = before != nil
 		if change.HasOld {
-			oldKey, change.Old, err = serde.split(before)
+			oldKey, change.Old, err = spec.decode(before)
 			if err != nil {
 				return run.Broken(i, n.Name, err)
 			}
 		}
 		rows.Set(e, now, r.Time.UnixMilli())
-		if change.HasOld && change.HasNew && bytes.Equal(before.rawKey(), now.rawKey()) {
+		if change.HasOld && change.HasNew && bytes.Equal(groupOf(before), groupOf(now)) {
 			// Send both values in one record, so that no commit can separate the removal from the addition (KIP-904).
 			err = emit(newKey, change, r)
 		} else {
