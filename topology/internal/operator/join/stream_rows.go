@@ -2,6 +2,7 @@ package join
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
 )
@@ -94,12 +96,7 @@ func insert[V any](list []joinRecord[V], r joinRecord[V]) []joinRecord[V] {
 
 // between returns the records with timestamps in [from, to].
 func between[V any](list []joinRecord[V], from, to int64) []joinRecord[V] {
-	order := func(r joinRecord[V], timestamp int64) int {
-		if r.timestamp < timestamp {
-			return -1
-		}
-		return 1 // never report equality, so that the search finds the first record with this timestamp
-	}
+	order := func(r joinRecord[V], timestamp int64) int { return cmp.Compare(r.timestamp, timestamp) }
 	begin, _ := slices.BinarySearchFunc(list, from, order)
 	end, _ := slices.BinarySearchFunc(list, to+1, order)
 	return list[begin:max(begin, end)]
@@ -152,10 +149,7 @@ func (s joinRowsSerde[A, B]) Decode(src []byte) (*joinRows[A, B], error) {
 func appendJoinRecords[V any](dst []byte, list []joinRecord[V]) []byte {
 	for _, r := range list {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(r.timestamp))
-		joined := byte(0)
-		if r.joined {
-			joined = 1
-		}
+		joined := byte(varint.Bool(r.joined))
 		dst = binary.BigEndian.AppendUint32(append(dst, joined), uint32(len(r.encoded)))
 		dst = append(dst, r.encoded...)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -357,10 +358,7 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 	if rows == nil {
 		return nil
 	}
-	var side int64
-	if w.isSecond {
-		side = 1
-	}
+	side := varint.Bool(w.isSecond)
 	for _, r := range between(*s.mine(rows), w.timestamp, w.timestamp) {
 		if r.joined {
 			continue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/minheap"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -351,10 +352,7 @@ func (s *suppressor) rowKey(raw string) []byte {
 
 // writeRow writes the row of an update.
 func (s *suppressor) writeRow(h *heldUpdate) error {
-	var null byte
-	if h.null {
-		null = 1
-	}
+	null := byte(varint.Bool(h.null))
 	row := binary.BigEndian.AppendUint64(s.valueBuf[:0], uint64(h.due))
 	row = binary.BigEndian.AppendUint64(row, uint64(h.timestamp))
 	s.valueBuf = append(append(row, null), h.encoded...)
