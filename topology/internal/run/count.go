@@ -45,11 +45,9 @@ func (all nodes) sentAsideBy(id int) (records uint64) {
 // collectDecisions fetches the outcomes of the messages that an event-sourced entity has handled since the last call.
 // It adds them to the console's statistics and to the totals for expectations.
 func (n *node) collectDecisions() {
-	for _, s := range n.stateful {
-		if agent, ok := s.(interface{ TakeDecisions() entityinfo.Decisions }); ok {
-			for decision, count := range agent.TakeDecisions() {
-				n.addDecision(decision, count)
-			}
+	for _, agent := range statefulOf[interface{ TakeDecisions() entityinfo.Decisions }](n) {
+		for decision, count := range agent.TakeDecisions() {
+			n.addDecision(decision, count)
 		}
 	}
 }

@@ -70,16 +70,11 @@ func (e *EventTime) Rank(n *graph.Node) int32 { return e.deployment.Rank(n.Rank)
 
 // connect creates the stages.
 func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]int) {
-	add := func(source int, from []*stage, operators []Stateful) *stage {
-		s := &stage{source: source, from: from, in: watermark.NewMinimum(plan.NoTime, len(from)), out: plan.Watermark{Time: plan.NoTime}, operators: operators}
+	add := func(source int, from []*stage) *stage {
+		s := &stage{source: source, from: from, in: watermark.NewMinimum(plan.NoTime, len(from)), out: plan.Watermark{Time: plan.NoTime}}
 		s.origin = source
 		if len(from) > 0 && !slices.ContainsFunc(from, func(f *stage) bool { return f.origin != from[0].origin }) {
 			s.origin = from[0].origin
-		}
-		for _, o := range operators {
-			if t, ok := o.(Timed); ok {
-				s.timed = append(s.timed, t)
-			}
 		}
 		e.stages = append(e.stages, s)
 		return s
@@ -88,7 +83,7 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 	for index, id := range part.Sources {
 		n := all.byID[id]
 		if e.ctx.Reads(index) {
-			n.stages = []*stage{add(index, nil, nil)}
+			n.stages = []*stage{add(index, nil)}
 			if n.Merged {
 				merged = append(merged, n.stages[0])
 			}
@@ -98,7 +93,7 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 	if !ordered {
 		merged = slices.Clone(e.stages)
 	}
-	e.whole = add(-1, merged, nil)
+	e.whole = add(-1, merged)
 	e.whole.takesDue = ordered
 	for _, id := range part.Nodes {
 		n := all.byID[id]
@@ -114,16 +109,18 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 		switch {
 		case n.Role == prop.Source:
 		case n.Role == prop.Repartition, n.Handover:
-			e.written[sinks[id]] = add(-1, from, nil)
+			e.written[sinks[id]] = add(-1, from)
 		case len(n.stateful) == 0:
 			n.stages = from
 		case len(from) == 0: // the node's sources have no partition in this task
-			add(-1, nil, n.stateful)
+			add(-1, nil)
 		default:
-			n.stages = []*stage{add(-1, from, n.stateful)}
+			n.stages = []*stage{add(-1, from)}
 		}
 		for _, s := range e.stages[added:] {
 			s.node = n
+			s.operators = n.stateful
+			s.timed = statefulOf[Timed](n)
 			s.takesDue = n.Timed && !n.TimedForOthers
 			s.addsDue = n.HoldsResults || n.Final()
 		}

@@ -91,11 +91,9 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 		}
 	}
 	i.Time.connect(i.nodes, part, sinks)
-	for _, n := range i.nodes.ordered {
-		for _, s := range n.stateful {
-			if err := s.Open(); err != nil {
-				return nil, err
-			}
+	for _, s := range statefulOf[Stateful](i.nodes.ordered...) {
+		if err := s.Open(); err != nil {
+			return nil, err
 		}
 	}
 	for index, id := range part.Sources {

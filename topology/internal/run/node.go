@@ -61,6 +61,18 @@ func (n *node) sink(port int) AnySink {
 	return n.sinks[port]
 }
 
+// statefulOf returns the nodes' stateful parts that implement the interface T.
+func statefulOf[T any](all ...*node) (parts []T) {
+	for _, n := range all {
+		for _, s := range n.stateful {
+			if part, ok := s.(T); ok {
+				parts = append(parts, part)
+			}
+		}
+	}
+	return parts
+}
+
 // nodes has the nodes of a task, including the repartitions that it reads.
 type nodes struct {
 	// byID contains nil for nodes in other sub-topologies. ordered is in topological order.

@@ -22,12 +22,10 @@ type probe struct {
 	left    int // number of results that the observation still wants
 	// decode decodes a value for a sample. It is set only if the source skips decoding values.
 	decode func([]byte) (any, error)
-	// passed is the number of records sent to each reader. [observer.Operators] uses it to compute the readers' input
-	// counts.
-	passed uint64
-	// unmatched counts the results that a join emitted without a match. toldUnmatched is its value at the last call to
-	// Operators.
-	unmatched, toldUnmatched uint64
+	// unmatched counts the results that a join emitted without a match.
+	unmatched uint64
+	// told has the totals at the last call to [observer.Operators].
+	told totals
 	// decided counts an entity's commands, calls and timeouts, by type.
 	decided map[string]plan.Count
 }
@@ -144,42 +142,42 @@ func (o *observer) examineSource(ctx plan.Context, n *node, process func([]plan.
 	return done + more, err
 }
 
-// Operators implements plan.Observable. It derives each operator's input count from the upstream outlets.
+// Operators implements plan.Observable.
 func (o *observer) Operators(tell func(plan.OperatorFigures)) {
 	for _, n := range o.all.ordered {
-		if n.compiled {
-			for _, from := range n.Flows() {
-				n.figures.In += o.all.byID[from].passed
-			}
-		}
-		if n.outlet != nil {
-			n.passed = n.outlet.take()
-		}
-		if n.forwards {
-			if from := o.all.byID[n.Inputs[0]]; from.outlet == nil {
-				from.figures.Out += n.passed
-			}
-			n.figures.In += n.passed
-			n.passed = n.figures.In
-		}
-		n.figures.Out = n.passed
-		if n.Role == prop.Sink {
-			n.figures.Out = n.figures.In
-		}
-	}
-	for _, n := range o.all.ordered {
+		now := o.all.totalsOf(n)
 		n.figures.Operator = n.Name
-		for _, s := range n.stateful {
-			if r, ok := s.(interface{ Rollup() *rollupinfo.Figures }); ok {
-				n.figures.Rollup = r.Rollup()
-			}
+		n.figures.In += now.in - n.told.in // a source has already counted the records that it has read
+		n.figures.Out = now.out - n.told.out
+		n.figures.Unmatched = now.unmatched - n.told.unmatched
+		n.told = now
+		for _, stage := range statefulOf[interface{ Rollup() *rollupinfo.Figures }](n) {
+			n.figures.Rollup = stage.Rollup()
 		}
 		n.collectDecisions()
-		n.figures.Unmatched = n.unmatched - n.toldUnmatched
-		n.toldUnmatched = n.unmatched
 		tell(n.figures)
 		n.figures = plan.OperatorFigures{}
 	}
+}
+
+// totals counts an operator's records since the task was opened.
+type totals struct{ in, out, unmatched uint64 }
+
+// totalsOf derives an operator's totals from the counters of the outlets.
+func (all nodes) totalsOf(n *node) totals {
+	t := totals{out: all.sentBy(n.ID), unmatched: n.unmatched}
+	if n.compiled {
+		t.in = all.receivedBy(n.ID)
+	}
+	switch {
+	case n.forwards:
+		t.in = t.out
+	case n.Role == prop.Sink:
+		t.out = t.in
+	case n.outlet == nil:
+		t.out = all.sentAsideBy(n.ID)
+	}
+	return t
 }
 
 // Watermarks implements plan.Observable.

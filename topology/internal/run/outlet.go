@@ -10,7 +10,7 @@ import (
 // An observation examines records by temporarily replacing the function that Send calls, so all other records pay only
 // for the counter.
 type AnyOutlet struct {
-	sent, taken uint64
+	sent uint64
 	// to is the function that Send calls. It is normally direct, which just calls the readers. During an observation it
 	// is examining, which also measures them.
 	to, direct, examining func(AnyRecord) error
@@ -34,13 +34,6 @@ func (o *Outlet[K, V]) Send(r *Record[K, V]) error {
 func (o *AnyOutlet) Send(r AnyRecord) error {
 	o.sent++
 	return o.to(r)
-}
-
-// take returns the number of records since the last call.
-func (o *AnyOutlet) take() (sent uint64) {
-	sent = o.sent - o.taken
-	o.taken = o.sent
-	return sent
 }
 
 // intercept makes the outlet decide at the next record whether to examine it.

@@ -67,23 +67,15 @@ func (i *Instance) Close() error {
 
 // Caches implements plan.Processor.
 func (i *Instance) Caches(tell func(plan.CacheFigures)) {
-	for _, n := range i.nodes.ordered {
-		for _, s := range n.stateful {
-			if c, ok := s.(interface{ Figures() plan.CacheFigures }); ok {
-				tell(c.Figures())
-			}
-		}
+	for _, cache := range statefulOf[interface{ Figures() plan.CacheFigures }](i.nodes.ordered...) {
+		tell(cache.Figures())
 	}
 }
 
 // Agents calls tell for each [plan.Agent].
 func (i *Instance) Agents(tell func(plan.AgentFigures)) {
-	for _, n := range i.nodes.ordered {
-		for _, s := range n.stateful {
-			if a, ok := s.(interface{ AgentFigures() plan.AgentFigures }); ok {
-				tell(a.AgentFigures())
-			}
-		}
+	for _, agent := range statefulOf[interface{ AgentFigures() plan.AgentFigures }](i.nodes.ordered...) {
+		tell(agent.AgentFigures())
 	}
 }
 

@@ -194,25 +194,23 @@ func (s *TimerService) firstPassed(watermark int64) (first *rankedQueue, firstDu
 
 // fireUntil fires the timers that a watermark has passed.
 func (s *TimerService) fireUntil(watermark int64) error {
-	return s.WorkOff(func() (bool, error) {
-		first, due, err := s.firstPassed(watermark)
-		if first == nil {
-			return false, err
-		}
-		s.ctx.Passed(due - 1)
-		return true, s.Aside(first.node, first.Fire)
-	})
+	return s.WorkOff(func() (bool, error) { return s.fireFirstPassed(watermark, nil) })
 }
 
 // FireIfPassed fires the task's earliest timer, provided that it belongs to q and the watermark has passed it. It
 // reports whether a timer fired.
 func (s *TimerService) FireIfPassed(q TimerQueue) (bool, error) {
-	first, due, err := s.firstPassed(s.time.whole.out.Time)
-	if first == nil || first.TimerQueue != q {
+	return s.fireFirstPassed(s.time.whole.out.Time, q)
+}
+
+// fireFirstPassed fires the first timer that a watermark has passed. If only isn't nil, that timer must belong to it.
+func (s *TimerService) fireFirstPassed(watermark int64, only TimerQueue) (fired bool, err error) {
+	first, due, err := s.firstPassed(watermark)
+	if first == nil || (only != nil && first.TimerQueue != only) {
 		return false, err
 	}
 	s.ctx.Passed(due - 1)
-	return true, s.Aside(first.node, q.Fire)
+	return true, s.Aside(first.node, first.Fire)
 }
 
 // noticeDue requests a punctuation if the watermark has passed a timer. Flushes call it because they can advance the
