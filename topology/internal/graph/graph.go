@@ -341,12 +341,7 @@ func (n *Node) Senders() []int {
 }
 
 // DurableName returns the name of the store or internal topic of the node.
-func (n *Node) DurableName() string {
-	if n.Formerly != "" {
-		return n.Formerly
-	}
-	return n.Name
-}
+func (n *Node) DurableName() string { return cmp.Or(n.Formerly, n.Name) }
 
 // IndexStore returns the auxiliary store in which a node tracks expiry times, window bounds, partial merges or unmatched
 // records. It returns nil if the node needs none. See plan.IndexSuffix.
@@ -456,31 +451,37 @@ func (g *Graph) SourceIndexes(part *SubTopology, n *Node, inputs func(*Node) []i
 }
 
 // SourcesOf returns the sources and repartitions whose records reach a node within its sub-topology.
-func (g *Graph) SourcesOf(id int) (sources []int) {
-	walk.From(g.Nodes[id].Inputs, func(input int) []int {
-		n := g.Nodes[input]
-		if n.Role == prop.Source || n.Role == prop.Repartition {
-			sources = append(sources, input)
+func (g *Graph) SourcesOf(id int) []int {
+	return slices.DeleteFunc(g.upToTopics(id), func(id int) bool { return g.Nodes[id].Role != prop.Source && g.Nodes[id].Role != prop.Repartition })
+}
+
+// upToTopics returns a node's direct and indirect inputs, as far as the sources and repartitions that its sub-topology reads.
+func (g *Graph) upToTopics(id int) []int {
+	return walk.From(g.Nodes[id].Inputs, func(input int) []int {
+		if g.Nodes[input].Role == prop.Repartition {
 			return nil
 		}
-		return n.Inputs
+		return g.Nodes[input].Inputs
 	})
-	return sources
 }
 
 // BorrowsValues reports whether a node's input values may share memory with state that changes in place. For example, a
 // join can put a cart's map into its result. If the node caches such a value, it must copy it first. Otherwise the cached
 // value would change with the cart's next item.
-func (g *Graph) BorrowsValues(id int) (borrows bool) {
-	walk.From(g.Nodes[id].Inputs, func(id int) []int {
-		n := g.Nodes[id]
-		if n.Role == prop.Repartition {
-			return nil
+func (g *Graph) BorrowsValues(id int) bool {
+	return slices.ContainsFunc(g.upToTopics(id), func(input int) bool { return g.Nodes[input].InPlace })
+}
+
+// StoredTables returns the tables with a store that a node looks up, directly or through derived tables.
+func (g *Graph) StoredTables(n *Node) (tables []*Node) {
+	walk.From(n.Tables, func(id int) []int {
+		if g.Nodes[id].Store == nil {
+			return g.Nodes[id].Tables
 		}
-		borrows = borrows || n.InPlace
-		return n.Inputs
+		tables = append(tables, g.Nodes[id])
+		return nil
 	})
-	return borrows
+	return tables
 }
 
 // Order returns all unmerged nodes in topological order, breaking ties by lowest ID. The graph has no cycles, because
@@ -507,12 +508,8 @@ func (g *Graph) String() string {
 	var b strings.Builder
 	for _, n := range g.Order() {
 		fmt.Fprintf(&b, "%s: %s", n.Name, n.Kind)
-		for i, input := range n.Inputs {
-			separator := ", "
-			if i == 0 {
-				separator = " <- "
-			}
-			b.WriteString(separator + g.Nodes[input].Name)
+		if len(n.Inputs) > 0 {
+			b.WriteString(" <- " + strings.Join(g.names(n.Inputs), ", "))
 		}
 		for _, word := range n.attributes() {
 			b.WriteString(" " + word)
@@ -529,7 +526,7 @@ func (g *Graph) String() string {
 			for j, index := range group {
 				sources[j] = s.Sources[index]
 			}
-			b.WriteString("; co-partitioned " + g.names(sources))
+			fmt.Fprintf(&b, "; co-partitioned %s", g.names(sources))
 		}
 		b.WriteByte('\n')
 	}
@@ -583,10 +580,10 @@ func (w *words) flag(word string, set bool) {
 
 func (w *words) value(name, v string) { w.flag(name+"="+v, v != "") }
 
-func (g *Graph) names(ids []int) string {
+func (g *Graph) names(ids []int) []string {
 	names := make([]string, len(ids))
 	for i, id := range ids {
 		names[i] = g.Nodes[id].Name
 	}
-	return "[" + strings.Join(names, " ") + "]"
+	return names
 }

@@ -74,13 +74,8 @@ func (i *Instance) MissCounter(join *graph.Node) func(timestamp int64) error {
 	streamSources := append(i.Graph.SourcesOf(join.Inputs[0]), join.Inputs[0])
 	feedsStream := func(source int) bool { return slices.Contains(streamSources, source) }
 	var tables []*EarlyLookups
-	for pending := slices.Clone(join.Tables); len(pending) > 0; pending = pending[1:] {
-		table := i.Graph.Nodes[pending[0]]
-		switch {
-		case table.Store == nil: // a derived table: watch the tables it is computed from
-			pending = append(pending, table.Tables...)
-		case slices.ContainsFunc(i.Graph.SourcesOf(table.ID), feedsStream): // the stream itself fills the table, so early misses are normal
-		case !slices.Contains(tables, i.EarlyLookups(table)):
+	for _, table := range i.Graph.StoredTables(join) {
+		if !slices.ContainsFunc(i.Graph.SourcesOf(table.ID), feedsStream) { // early misses are normal if the stream itself fills the table
 			tables = append(tables, i.EarlyLookups(table))
 		}
 	}

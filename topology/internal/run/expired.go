@@ -51,15 +51,7 @@ func canBeTooLateFor(g *graph.Graph, n *graph.Node) bool {
 	if n.Expires && n.Role != prop.Store {
 		return true
 	}
-	return n.Enriches && anyExpires(g, n.Tables)
-}
-
-// anyExpires reports whether any of the tables expires its rows, or is derived from one that does.
-func anyExpires(g *graph.Graph, tables []int) bool {
-	return slices.ContainsFunc(tables, func(id int) bool {
-		table := g.Nodes[id]
-		return table.Expires || (table.Store == nil && anyExpires(g, table.Tables))
-	})
+	return n.Enriches && slices.ContainsFunc(g.StoredTables(n), func(table *graph.Node) bool { return table.Expires })
 }
 
 // keep writes an expired record back to a dead-letter topic, preferably the one it came from.

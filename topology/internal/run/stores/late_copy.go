@@ -15,12 +15,9 @@ import (
 // OnLateCopy registers f to be called when a table copy receives a row out of order. It covers all copies that n
 // looks up, directly or through derived tables.
 func OnLateCopy[K any](i *run.Instance, n *graph.Node, f func(key K, timestamp int64) error) {
-	for _, id := range n.Tables {
-		switch table := i.Graph.Nodes[id]; {
-		case table.CopyOf != "":
-			i.LateCopies[id] = append(i.LateCopies[id], f)
-		case table.Store == nil:
-			OnLateCopy(i, table, f)
+	for _, table := range i.Graph.StoredTables(n) {
+		if table.CopyOf != "" {
+			i.LateCopies[table.ID] = append(i.LateCopies[table.ID], f)
 		}
 	}
 }
