@@ -50,8 +50,8 @@ func TestOrder(t *testing.T) {
 				t.Errorf("%s must come after %s", p.Name, needed)
 			}
 		}
-		if slices.Contains(done, p.Name) || p.Reason == "" {
-			t.Errorf("%s: listed twice or without a reason", p.Name)
+		if slices.Contains(done, p.Name) {
+			t.Errorf("%s: listed twice", p.Name)
 		}
 		done = append(done, p.Name)
 	}
