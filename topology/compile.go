@@ -44,12 +44,12 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 		for _, group := range part.Copartitioned {
 			for _, j := range group {
 				own := g.Nodes[part.Sources[j]]
-				keys := t.keyTypes[own.Origin]
+				keys := t.code[own.Origin].Topic.KeyType()
 				k := slices.IndexFunc(group, func(k int) bool {
 					other := g.Nodes[part.Sources[k]]
-					return t.keyTypes[other.Origin] == keys && t.topicOf(g, other).KeyFormat != t.topicOf(g, own).KeyFormat
+					return t.code[other.Origin].Topic.KeyType() == keys && t.topicOf(g, other).KeyFormat != t.topicOf(g, own).KeyFormat
 				})
-				if keys == nil || k < 0 {
+				if k < 0 {
 					continue
 				}
 				partner := g.Nodes[part.Sources[group[k]]]
@@ -75,15 +75,11 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	s := plan.SubTopology{ID: id, Copartitioned: part.Copartitioned, RowFormats: map[string]*plan.RowFormat{}, Types: map[string][]plan.StoredType{}}
 	for _, source := range part.Sources {
 		n := g.Nodes[source]
-		start := plan.Earliest
-		if n.Latest {
-			start = plan.Latest
-		}
 		var leaders []string
 		for _, leader := range n.Leaders {
 			leaders = append(leaders, g.Nodes[leader].Topic)
 		}
-		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: start, IdleTimeout: n.IdleTimeout,
+		s.Sources = append(s.Sources, plan.Source{Topic: t.topicOf(g, n), Operator: n.Name, Start: n.Start, IdleTimeout: n.IdleTimeout,
 			Partitioner: record.Partitioner(n.Partitioner), Keyed: n.Keyed && !n.FromChangelog, FromChangelog: n.FromChangelog,
 			Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || (n.ReadsTurns && n.Role == prop.Source), Ordered: n.Merged,
 			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
@@ -56,7 +57,7 @@ func optionsOutsideOfModel(n *graph.Node) []string {
 	add(n.Calls == prop.ForAnswers, "results of external calls")
 	add(n.Calls == prop.GlobalLookup, "a global table")
 	add(n.LoadFirst, "LoadFirst")
-	add(n.Latest, "StartLatest")
+	add(n.Start == plan.Latest, "StartLatest")
 	add(n.Feedback, "Feedback")
 	return options
 }

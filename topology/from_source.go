@@ -124,7 +124,7 @@ func (t *Topology) addFeed(feed plan.Feed, reader *graph.Node, o *options) {
 		t.mistake(feed.Name, "the source is nil")
 	case feed.Name == "":
 		t.mistake(reader.Name, "the source has no name: give it one, because its topic is named after it")
-	case o.latest, o.loadFirst, o.feedback:
+	case o.start == plan.Latest, o.loadFirst, o.feedback:
 		t.mistake(feed.Name, "StartLatest, LoadFirst and Feedback only apply to topics that others write: remove the option")
 	case o.partitioner != "" && o.partitioner != OtherHash: // OtherHash is for records from before a rescale
 		t.mistake(feed.Name, "Leat partitions a source's topic itself: remove PartitionedBy")

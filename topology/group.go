@@ -48,9 +48,7 @@ func addRegroup[K, V any](op *operator, out flow, compile run.Compile) flow {
 // addWithTopic adds an operator whose results go through an internal topic, and returns its node.
 func (op *operator) addWithTopic(compile run.Compile, records *run.AnyInput) int {
 	records.Policy = op.policy
-	node := op.addCode(run.Code{Compile: compile, Topic: run.NewTopic(records)})
-	op.t.keyTypes[node], _ = records.Types()
-	return node
+	return op.addCode(run.Code{Compile: compile, Topic: run.NewTopic(records)})
 }
 
 // Grouped is a stream that has been grouped by key and is ready to be aggregated. Create one with [Stream.GroupBy] or

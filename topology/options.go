@@ -78,8 +78,8 @@ type options struct {
 	eventTime   run.ValueFunc[time.Time]
 	movesTime   run.ValueFunc[bool]
 	guards      *[2]time.Duration
-	ahead       *aheadLimit
-	latest      bool
+	ahead       *run.Ahead
+	start       plan.Offset
 	loadFirst   bool
 	keepsOrigin bool
 	feedback    bool

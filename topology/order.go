@@ -68,7 +68,6 @@ func encodable[K, V any](s flow) {
 func (t *Topology) allowTopic(node int, records *run.AnyInput) {
 	records.Policy = t.policy.policy
 	t.code[node].Topic = run.NewTopic(records)
-	t.keyTypes[node], _ = records.Types()
 }
 
 // forTopic returns a copy of s with the serdes for an internal topic. It returns false if those serdes would lose

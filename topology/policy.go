@@ -103,10 +103,7 @@ func (p ErrorPolicy) complaint() string {
 
 // policyOf validates and returns an operator's error policy, which defaults to the topology's.
 func (t *Topology) policyOf(operator string, o *options) plan.Policy {
-	policy := t.policy
-	if o.policy != nil {
-		policy = *o.policy
-	}
+	policy := cmp.Or(o.policy, &t.policy)
 	t.complain(operator, policy.complaint())
 	return policy.policy
 }

@@ -58,7 +58,7 @@ func from[K, V any](t *Topology, topic *Topic[K, V], o *options) *Stream[K, V] {
 // topology can still be checked.
 func (t *Topology) from(topic *anyTopic, records *run.AnyInput, o *options) flow {
 	name := o.nameOr(t, topic.name)
-	keyType, valueType := records.Types()
+	valueType := records.ValueType()
 	key, value := records.Serdes()
 	t.checkTimeFuncs(name, topic.name, valueType, o)
 	t.declare(name, topic)
@@ -82,11 +82,8 @@ func (t *Topology) from(topic *anyTopic, records *run.AnyInput, o *options) flow
 	code.EventTime = run.FuncFor(o.eventTime, valueType)
 	code.MovesTime = run.FuncFor(o.movesTime, valueType)
 	code.KeepsOrigin = o.keepsOrigin
-	if o.ahead != nil {
-		code.Ahead = &run.Ahead{Limit: o.ahead.limit, Policy: o.ahead.policy.policy}
-	}
+	code.Ahead = o.ahead
 	s.node = op.addCode(run.Code{Topic: code})
-	t.keyTypes[s.node] = keyType
 	return s
 }
 
@@ -114,14 +111,14 @@ func (t *Topology) source(name, topic string, o *options) *operator {
 	policy := t.policyOf(name, o)
 	n := graph.Node{
 		Name: name, Kind: graph.Source, Properties: prop.Pure(prop.Source, prop.SameKeys, prop.Records),
-		Topic: topic, Partitioner: string(o.partitioner), Latest: o.latest, DeadLetter: policy.DeadLetter,
+		Topic: topic, Partitioner: string(o.partitioner), Start: o.start, DeadLetter: policy.DeadLetter,
 		IdleTimeout: o.idleTimeout, Guards: t.guardsOf(name, o), LoadFirst: o.loadFirst, Feedback: o.feedback,
 		Disorder: t.disorderOf(name, o),
 	}
 	t.setVersion(&n, o)
-	t.complain(name, o.ahead.complaint())
 	if o.ahead != nil {
-		n.AheadDeadLetter = o.ahead.policy.policy.DeadLetter
+		t.complain(name, aheadComplaint(o.ahead))
+		n.AheadDeadLetter = o.ahead.Policy.DeadLetter
 		n.OutsideOfModel = []string{"MaxAhead"}
 	}
 	return &operator{t, n, policy}
@@ -172,12 +169,6 @@ func (t *Topology) guardsOf(source string, o *options) plan.Guards {
 	return plan.Guards{AheadMS: ahead.Milliseconds(), JumpMS: jump.Milliseconds()}
 }
 
-// aheadLimit holds the arguments of [MaxAhead].
-type aheadLimit struct {
-	limit  time.Duration
-	policy ErrorPolicy
-}
-
 // MaxAhead limits how far a record's event time may be ahead of the app's wall clock. Records beyond the limit are
 // handled by the given policy:
 //
@@ -186,24 +177,21 @@ type aheadLimit struct {
 // Unlike [TimeGuards], MaxAhead can remove such records from the stream. Leave some room for normal clock skew. By
 // default there is no limit. Old records always pass, so the limit doesn't affect a backfill.
 func MaxAhead(limit time.Duration, policy ErrorPolicy) SourceOption {
-	return option(func(s *options) { s.ahead = &aheadLimit{limit, policy} })
+	return option(func(s *options) { s.ahead = &run.Ahead{Limit: limit, Policy: policy.policy} })
 }
 
-// complaint returns what is wrong with the limit, or "".
-func (a *aheadLimit) complaint() string {
-	switch {
-	case a == nil:
-		return ""
-	case a.limit < 0:
-		return fmt.Sprintf("the limit of MaxAhead is %v: it must not be negative", a.limit)
+// aheadComplaint returns what is wrong with the arguments of [MaxAhead], or "".
+func aheadComplaint(a *run.Ahead) string {
+	if a.Limit < 0 {
+		return fmt.Sprintf("the limit of MaxAhead is %v: it must not be negative", a.Limit)
 	}
-	return a.policy.complaint()
+	return ErrorPolicy{a.Policy}.complaint()
 }
 
 // StartLatest starts at the end of the topic if the app has no committed offset. By default the
 // app starts at the oldest record.
 func StartLatest() SourceOption {
-	return option(func(s *options) { s.latest = true })
+	return option(func(s *options) { s.start = plan.Latest })
 }
 
 // LoadFirst processes a topic's existing records before all other input. Use it when a table's timestamps are newer

@@ -92,8 +92,8 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -128,8 +128,6 @@ type Topology struct {
 	// lateReaders lists the groups whose late records the program reads.
 	lateReaders []*windowedFlow
 	decoded     map[string]*shape.Object // by topic
-	// keyTypes holds the key type of each source and repartition, by node.
-	keyTypes map[int]reflect.Type
 	// topicTypes describes the records in the topic that the compiler may insert after a node. See [encodable].
 	topicTypes map[int][]plan.StoredType
 	// windows holds the window definition of each node that creates windowed keys.
@@ -144,7 +142,7 @@ type Topology struct {
 // New returns an empty topology. Pass [OnError] to set the default error policy for all of its operators.
 func New(opts ...ErrorOption) *Topology {
 	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, decoded: map[string]*shape.Object{},
-		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{}, keyTypes: map[int]reflect.Type{},
+		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{},
 		topicTypes: map[int][]plan.StoredType{}, windows: map[int]Windows{}, recoders: map[string]func(*serde.Registry) plan.Recoder{}}
 	t.sealedBuilder = sealed.New[bridgeBuilder](builder{t})
 	o := collect(opts)
@@ -246,10 +244,7 @@ func (t *Topology) complain(operator, complaint string) {
 
 // nameOr returns the name set by [Named], or else an unused name based on otherwise.
 func (o *options) nameOr(t *Topology, otherwise string) string {
-	if o.name != "" {
-		return o.name
-	}
-	return t.defaultName(otherwise)
+	return cmp.Or(o.name, t.defaultName(otherwise))
 }
 
 // defaultName returns an unused name for an unnamed operator, adding a numeric suffix if necessary. The result can

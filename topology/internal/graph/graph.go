@@ -87,8 +87,8 @@ type Node struct {
 	// Partitioner names the partitioner used by the producers of a Source's topic. "" means the default of Kafka's Java
 	// client.
 	Partitioner string
-	// Latest is set if a Source without a committed offset starts at the end.
-	Latest bool
+	// Start is where a Source begins if it has no committed offset.
+	Start plan.Offset
 	// IdleTimeout, Guards and LoadFirst configure a Source. They are documented in [plan.Source].
 	IdleTimeout time.Duration
 	Guards      plan.Guards

@@ -29,10 +29,8 @@ func Erase[K, V any](spec Input[K, V]) *AnyInput {
 	return &AnyInput{spec.Policy, recordTypeOf((*Record[K, V])(nil)), eraseSerde(spec.Key), eraseSerde(spec.Value)}
 }
 
-// Types returns K and V.
-func (spec *AnyInput) Types() (key, value reflect.Type) {
-	return spec.Records.key.goType, spec.Records.value.goType
-}
+// ValueType returns V.
+func (spec *AnyInput) ValueType() reflect.Type { return spec.Records.value.goType }
 
 // Serdes returns the Serde[K] and the Serde[V].
 func (spec *AnyInput) Serdes() (key, value Format) { return spec.key.format, spec.value.format }

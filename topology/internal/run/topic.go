@@ -2,6 +2,7 @@ package run
 
 import (
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -97,6 +98,9 @@ func (t *Topic) namesOf(own, inner Format) (string, string) {
 	}
 	return NameOf(own), NameOf(inner)
 }
+
+// KeyType returns the Go type of the keys.
+func (t *Topic) KeyType() reflect.Type { return t.input.Records.key.goType }
 
 // DeadLetter returns the dead-letter topic for records that can't be encoded or decoded, or "".
 func (t *Topic) DeadLetter() string { return t.input.Policy.DeadLetter }
