@@ -32,6 +32,8 @@ type processorStore[K, V any] struct {
 }
 
 func newProcessorStore[K, V any](spec state.Spec, key Serde[K], value Serde[V], o *options) processorStore[K, V] {
+	key = serdeOf[K](key)
+	value = o.migrated(serdeOf[V](value)).(Serde[V])
 	queried := spec
 	if o.formerly != nil {
 		queried.Name = *o.formerly
@@ -96,12 +98,8 @@ type KeyValueStore[K, V any] struct {
 // NewKeyValueStore returns a store that is backed by the topic <app>-<name>-changelog. Pass nil for a type's default
 // serde.
 func NewKeyValueStore[K, V any](name string, key Serde[K], value Serde[V], opts ...TableOption) *KeyValueStore[K, V] {
-	o := collect(opts)
-	key = serdeOf[K](key)
-	value = o.migrated(serdeOf[V](value)).(Serde[V])
-	return &KeyValueStore[K, V]{
-		newProcessorStore(state.Spec{Name: name}, key, value, o), processor.KeyValueStore[K, V]{Name: name, Key: key, Value: value},
-	}
+	s := newProcessorStore(state.Spec{Name: name}, key, value, collect(opts))
+	return &KeyValueStore[K, V]{s, processor.KeyValueStore[K, V]{Name: name, Key: s.key, Value: s.value}}
 }
 
 func (s *KeyValueStore[K, V]) declare(t *Topology) int { return s.declareStore(t, s) }
@@ -166,13 +164,8 @@ type VersionedStore[K, V any] struct {
 // NewVersionedStore returns a store that is backed by the topic <app>-<name>-changelog. history sets how long old
 // versions are kept, and must be a whole number of milliseconds. Pass nil for a type's default serde.
 func NewVersionedStore[K, V any](name string, key Serde[K], value Serde[V], history time.Duration, opts ...StoreOption) *VersionedStore[K, V] {
-	o := collect(opts)
-	key = serdeOf[K](key)
-	value = o.migrated(serdeOf[V](value)).(Serde[V])
-	return &VersionedStore[K, V]{
-		newProcessorStore(state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, o),
-		processor.VersionedStore[K, V]{Name: name, Key: key, Value: value},
-	}
+	s := newProcessorStore(state.Spec{Name: name, Kind: state.Versioned, Retention: history}, key, value, collect(opts))
+	return &VersionedStore[K, V]{s, processor.VersionedStore[K, V]{Name: name, Key: s.key, Value: s.value}}
 }
 
 func (s *VersionedStore[K, V]) declare(t *Topology) int { return s.declareStore(t, s) }
