@@ -19,26 +19,20 @@ import (
 //
 // If the table is kept, there is no migrator. If nothing is derived from it, there is only the migrator.
 
-// changelogEditor adds nodes to a compiled graph, and their code to a copy of its topology.
-type changelogEditor struct {
+// rebuildEditor changes copies of a topology and its compiled graph for a rebuild.
+type rebuildEditor struct {
 	t *Topology
 	g *graph.Graph
 }
 
-// withChangelogInputs returns copies of a topology and its compiled graph that have the nodes for some changelogs.
-func (t *Topology) withChangelogInputs(whole *graph.Graph, inputs []plan.ChangelogInput) (*Topology, *graph.Graph) {
-	if len(inputs) == 0 {
-		return t, whole
-	}
-	e := changelogEditor{new(*t), whole.Clone()}
-	e.t.code = make([]run.Code, len(whole.Nodes))
-	copy(e.t.code, t.code)
+// readChangelogs adds the nodes that read some changelogs. whole is the graph from before all edits.
+func (e rebuildEditor) readChangelogs(whole *graph.Graph, inputs []plan.ChangelogInput) {
 	for _, in := range inputs {
 		id := slices.IndexFunc(whole.Nodes, func(n *graph.Node) bool { return n.Store != nil && n.Store.Name == in.Store })
 		var owner plan.RowOwner
 		original := whole.Nodes[id]
 		if in.IsHashed {
-			owner = t.routing(whole, original, original.Routing.Owner).Owner
+			owner = e.t.routing(whole, original, original.Routing.Owner).Owner
 		}
 		e.connect(e.g.Nodes[id], in, owner)
 	}
@@ -47,10 +41,9 @@ func (t *Topology) withChangelogInputs(whole *graph.Graph, inputs []plan.Changel
 			n.FromChangelog = n.FromChangelog || e.g.Nodes[input].FromChangelog
 		}
 	}
-	return e.t, e.g
 }
 
-func (e changelogEditor) connect(n *graph.Node, in plan.ChangelogInput, owner plan.RowOwner) {
+func (e rebuildEditor) connect(n *graph.Node, in plan.ChangelogInput, owner plan.RowOwner) {
 	convert := stores.NewConvert(n.Types, in.Versions)
 	source := e.addSource(in.Topic)
 	if in.Migrates {
@@ -69,14 +62,14 @@ func (e changelogEditor) connect(n *graph.Node, in plan.ChangelogInput, owner pl
 	}
 }
 
-func (e changelogEditor) add(n graph.Node, code run.Code) *graph.Node {
+func (e rebuildEditor) add(n graph.Node, code run.Code) *graph.Node {
 	e.t.code = append(e.t.code, code)
 	added := e.g.Nodes[e.g.Add(n)]
 	added.Chain = added.ID
 	return added
 }
 
-func (e changelogEditor) addSource(topic string) *graph.Node {
+func (e rebuildEditor) addSource(topic string) *graph.Node {
 	records := run.Erase(run.Input[[]byte, []byte]{Key: serde.Bytes, Value: serde.Bytes})
 	return e.add(graph.Node{
 		Name: topic + ".rows", Kind: graph.Source, Topic: topic, FromChangelog: true,
@@ -87,7 +80,7 @@ func (e changelogEditor) addSource(topic string) *graph.Node {
 
 // addMigrator adds the node that fills n's store. It has n's windows and time-to-live only so that it gets the same index,
 // and can answer queries.
-func (e changelogEditor) addMigrator(n *graph.Node, inputs []int, convert plan.Convert) {
+func (e rebuildEditor) addMigrator(n *graph.Node, inputs []int, convert plan.Convert) {
 	properties := prop.Pure(prop.Step, prop.SameKeys, prop.Records)
 	properties.State = prop.FromInputs
 	properties.Past = prop.LatestRow
@@ -100,7 +93,7 @@ func (e changelogEditor) addMigrator(n *graph.Node, inputs []int, convert plan.C
 
 // replaceInput turns a table into a plain copy of its changelog. The changelog has a tombstone for each expired row, so
 // the copy needs no time-to-live.
-func (e changelogEditor) replaceInput(table, source *graph.Node, rows run.Compile) {
+func (e rebuildEditor) replaceInput(table, source *graph.Node, rows run.Compile) {
 	source.Merged = true
 	source.Timed = true
 	decoder := pureStep("rows", prop.SameKeys, prop.OneEach)

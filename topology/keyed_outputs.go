@@ -71,13 +71,10 @@ func followsDiscardedWindows(g *graph.Graph, sink *graph.Node) bool {
 	return slices.ContainsFunc(g.Upstream(sink)[1:], func(n *graph.Node) bool { return n.DiscardsClosed })
 }
 
-// withCollectors returns copies of a topology and its compiled graph in which some sinks fill a store instead of their topic.
-func (t *Topology) withCollectors(whole *graph.Graph, collectors []plan.Collector) (*Topology, *graph.Graph) {
-	t = new(*t)
-	t.code = slices.Clone(t.code)
-	g := whole.Clone()
+// collect makes some sinks fill a store instead of their topic.
+func (e rebuildEditor) collect(collectors []plan.Collector) {
 	for _, c := range collectors {
-		n := g.Nodes[slices.IndexFunc(g.Nodes, func(n *graph.Node) bool { return n.Name == c.Sink })]
+		n := e.g.Nodes[slices.IndexFunc(e.g.Nodes, func(n *graph.Node) bool { return n.Name == c.Sink })]
 		n.Kind = "collect"
 		n.Properties = prop.Pure(prop.Step, prop.SameKeys, prop.Records)
 		n.State = prop.FromInputs
@@ -85,7 +82,6 @@ func (t *Topology) withCollectors(whole *graph.Graph, collectors []plan.Collecto
 		n.CollectsRejectsOf = c.Filters
 		n.Store = &state.Spec{Name: c.Store, KeyFormat: plan.CollectedFormat, ValueFormat: plan.CollectedFormat}
 		n.Routing = graph.Routing{Refusal: "it collects an output's results"}
-		t.code[n.ID].Compile = t.code[n.ID].Topic.Collect(c)
+		e.t.code[n.ID].Compile = e.t.code[n.ID].Topic.Collect(c)
 	}
-	return t, g
 }

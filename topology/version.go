@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
+	"github.com/leatlog/leat/topology/internal/run"
 )
 
 // VersionOption is the option that [Version] returns. Every operator accepts it.
@@ -104,18 +105,20 @@ func (t *Topology) setVersion(n *graph.Node, o *options) {
 // planRebuild returns a plan that runs only some operators, without side effects. It implements
 // [plan.Physical.ForRebuild].
 func (t *Topology) planRebuild(whole *graph.Graph, scope plan.RebuildScope) *plan.Physical {
-	declared := len(whole.Nodes)
-	t, whole = t.withChangelogInputs(whole, scope.Changelogs)
-	t, whole = t.withCollectors(whole, scope.Collectors)
-	isNamed := func(id int) bool { return slices.Contains(scope.Operators, whole.Nodes[id].Name) }
-	g := pass.Prune(whole, func(n *graph.Node) bool {
-		if isAdded := n.ID >= declared; isAdded {
+	e := rebuildEditor{new(*t), whole.Clone()}
+	e.t.code = make([]run.Code, len(whole.Nodes))
+	copy(e.t.code, t.code)
+	e.readChangelogs(whole, scope.Changelogs)
+	e.collect(scope.Collectors)
+	isNamed := func(id int) bool { return slices.Contains(scope.Operators, e.g.Nodes[id].Name) }
+	g := pass.Prune(e.g, func(n *graph.Node) bool {
+		if isAdded := n.ID >= len(whole.Nodes); isAdded {
 			return true
 		}
 		// Keep all side outputs of a branch or processor, because it sends to them even if they have no readers.
 		return isNamed(n.ID) || (n.Role == prop.SideOutput && isNamed(n.Inputs[0]))
 	})
 	g.WithoutEffects = true
-	p := t.plan(g)
+	p := e.t.plan(g)
 	return &plan.Physical{SubTopologies: p.SubTopologies, Declared: p.Declared, Schemas: p.Schemas, Dropped: p.Dropped}
 }
