@@ -128,19 +128,7 @@ func (w Windows) name() string {
 }
 
 // String returns a description such as "tumbling 1m0s, grace 10s".
-func (w Windows) String() string {
-	if w.calendar != nil {
-		return fmt.Sprintf("%v, grace %v", w.calendar, w.grace)
-	}
-	switch name := w.name(); name {
-	case "session":
-		return fmt.Sprintf("session gap %v, grace %v", w.size, w.grace)
-	case "hopping":
-		return fmt.Sprintf("hopping %v every %v, grace %v", w.size, w.advance, w.grace)
-	default:
-		return fmt.Sprintf("%s %v, grace %v", name, w.size, w.grace)
-	}
-}
+func (w Windows) String() string { return fmt.Sprintf("%v, grace %v", w.plan(false), w.grace) }
 
 // windowedSerde returns the serde for a windowed aggregation's result keys.
 func windowedSerde[K any](key Serde[K], w Windows) Serde[WindowedKey[K]] {
