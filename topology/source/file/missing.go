@@ -124,13 +124,7 @@ func (t *tracker) isExcluded(c *cursor) bool {
 
 // lostCursors returns the cursors of the files whose loss is a current problem.
 func (t *tracker) lostCursors() []*cursor {
-	var all []*cursor
-	for _, c := range t.cursors {
-		if c.Absence == lost {
-			all = append(all, c)
-		}
-	}
-	return all
+	return slices.DeleteFunc(slices.Clone(t.cursors), func(c *cursor) bool { return c.Absence != lost })
 }
 
 // lossError describes the lost files, or returns nil.
