@@ -165,10 +165,11 @@ func (p planner) nodeFor(t reflect.Type) *node {
 func (p planner) addFields(n *node, t reflect.Type) {
 	n.byName = map[string]*field{}
 	for _, visible := range jsonfield.Visible(t) {
+		offset, _ := offsetOf(t, visible.Index) // each field of an ordinary struct has one
 		f := &field{
 			node:      p.nodeFor(visible.Go.Type),
 			index:     visible.Index,
-			offset:    offsetOf(t, visible.Index),
+			offset:    offset,
 			name:      []byte(visible.Name),
 			label:     `"` + visible.Name + `":`,
 			omitEmpty: slices.Contains(visible.Options, "omitempty"),
@@ -184,13 +185,16 @@ func (p planner) addFields(n *node, t reflect.Type) {
 	}
 }
 
-// offsetOf returns the offset of a field that isn't promoted through a pointer.
-func offsetOf(t reflect.Type, index []int) (offset uintptr) {
+// offsetOf returns the offset of a field in t. ok is false if the field is promoted through a pointer, and so has none.
+func offsetOf(t reflect.Type, index []int) (offset uintptr, ok bool) {
 	for _, i := range index {
+		if t.Kind() == reflect.Pointer {
+			return 0, false
+		}
 		offset += t.Field(i).Offset
 		t = t.Field(i).Type
 	}
-	return offset
+	return offset, true
 }
 
 func kindOf(t reflect.Type) kind {
@@ -240,7 +244,8 @@ func isOrdinaryStruct(t reflect.Type) bool {
 	declared := jsonfield.Declared(t, "json")
 	for _, f := range declared {
 		hasPlainName := needsNoEscaping(f.Name) && !strings.ContainsAny(f.Name, "'`") // quotes make a tag malformed
-		if !f.Go.IsExported() || !hasPlainName || !hasOrdinaryOptions(f) || isPromotedThroughPointer(t, f) {
+		_, hasOffset := offsetOf(t, f.Index)
+		if !f.Go.IsExported() || !hasPlainName || !hasOrdinaryOptions(f) || !hasOffset {
 			return false
 		}
 	}
@@ -262,14 +267,4 @@ func hasOrdinaryOptions(f jsonfield.Field) bool {
 		}
 	}
 	return true
-}
-
-func isPromotedThroughPointer(t reflect.Type, f jsonfield.Field) bool {
-	for _, i := range f.Index {
-		if t.Kind() == reflect.Pointer {
-			return true
-		}
-		t = t.Field(i).Type
-	}
-	return false
 }
