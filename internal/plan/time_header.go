@@ -122,7 +122,7 @@ func WatermarkRecordOf(r *Record) (time int64, ok bool) {
 	return h.time, ok && h.kind == kindWatermark
 }
 
-// endsWith reports whether the last header has a key.
+// endsWith reports whether the last header has the given key.
 func endsWith(headers []Header, key string) bool {
 	return len(headers) > 0 && headers[len(headers)-1].Key == key
 }
@@ -130,7 +130,7 @@ func endsWith(headers []Header, key string) bool {
 // WithoutStamp returns the headers that a record had before it was written to a repartition topic.
 func WithoutStamp(headers []Header) []Header { return withoutLast(headers, HeaderTime) }
 
-// withoutLast drops the last header if it has a key. Appending to the result won't overwrite the dropped header.
+// withoutLast drops the last header if it has the given key. Appending to the result won't overwrite the dropped header.
 func withoutLast(headers []Header, key string) []Header {
 	if !endsWith(headers, key) {
 		return headers

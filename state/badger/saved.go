@@ -129,7 +129,7 @@ func (s savedBuffer) load(dir string, buffer *rowtable.Table) error {
 		for n := firstSegment(f); len(content) > 0; n++ {
 			var segment []byte
 			segment, content, err = cutSegment(content)
-			if _, next := buffer.Segments(); err == nil && n == next { // otherwise the segment is obsolete, or an earlier one is missing
+			if _, next := buffer.Segments(); err == nil && n == next { // skip a segment that is obsolete, or follows a missing one
 				err = buffer.Restore(segment)
 			}
 			if err != nil {

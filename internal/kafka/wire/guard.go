@@ -34,7 +34,7 @@ var answerMemory = [structKind + 1]int{stringKind: 500, structKind: 256, fixedKi
 const maxTags = 64
 
 // guard validates a request without allocating. If guard accepts a request, kmsg can decode it within maxDecoded
-// bytes and without reading past its end. It keeps its first error, which also ends all loops.
+// bytes and without reading past its end. It keeps its first error, which ends the loops over arrays and tags.
 type guard struct {
 	rest     []byte
 	version  int16
