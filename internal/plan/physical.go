@@ -113,14 +113,33 @@ func (s *SubTopology) RepliesAbout(topic string) (store int, ok bool) {
 // Of returns the sub-topology of a task.
 func (p *Physical) Of(id TaskID) *SubTopology { return &p.SubTopologies[id.SubTopology] }
 
+// SourceTopics returns the full names of the topics that the sub-topology reads, in the order of its sources.
+func (s *SubTopology) SourceTopics(app string) (topics []string) {
+	for _, source := range s.Sources {
+		topics = append(topics, source.FullName(app))
+	}
+	return topics
+}
+
+// InternalTopics returns the topics that the app creates for its repartitions and sinks. A topic can appear more than once.
+func (p *Physical) InternalTopics() (topics []Topic) {
+	for _, s := range p.SubTopologies {
+		for _, source := range s.Sources {
+			topics = append(topics, source.Topic)
+		}
+		for _, sink := range s.Sinks {
+			topics = append(topics, sink.Topic)
+		}
+	}
+	return slices.DeleteFunc(topics, func(t Topic) bool { return !t.Internal })
+}
+
 // Topics returns the full names of the topics that the plan reads and writes, and of the changelogs of
 // its stores. Names can appear more than once.
 func (p *Physical) Topics(app string) (read, written, changelogs []string) {
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]
-		for _, source := range s.Sources {
-			read = append(read, source.FullName(app))
-		}
+		read = append(read, s.SourceTopics(app)...)
 		for _, sink := range s.Sinks {
 			written = append(written, sink.FullName(app))
 		}

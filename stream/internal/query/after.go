@@ -67,11 +67,8 @@ func explainWait(at progress.Position, err error) error {
 }
 
 // sources returns the topics that a sub-topology reads.
-func (q *Service) sources(sub int) (topics []string) {
-	for _, s := range q.cfg.Plan.SubTopologies[sub].Sources {
-		topics = append(topics, s.FullName(q.cfg.App))
-	}
-	return topics
+func (q *Service) sources(sub int) []string {
+	return q.cfg.Plan.SubTopologies[sub].SourceTopics(q.cfg.App)
 }
 
 // hold waits up to holdTime for a local task's stores to reach the positions in req.After.

@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,31 +78,18 @@ func (c *Creator) InternalTopics() []client.NewTopic {
 	add := func(name string, partitions int32, config map[string]string) {
 		byName[name] = client.NewTopic{Name: name, Partitions: partitions, Replication: c.replication, Config: config}
 	}
-	repartition := func(t plan.Topic) {
+	for _, t := range c.topics.Plan().InternalTopics() {
+		// Records are never deleted by age, because a late reader needs all of them. The app deletes them
+		// once it has processed them.
 		name := t.FullName(c.app)
-		if t.Internal {
-			// Records are never deleted by age, because a late reader needs all of them. The app deletes them
-			// once it has processed them.
-			add(name, c.topics.Layout().Partitions[name], plantopic.Config("delete"))
-		}
+		add(name, c.topics.Layout().Partitions[name], plantopic.Config("delete"))
 	}
-	for i := range c.topics.Plan().SubTopologies {
-		s := &c.topics.Plan().SubTopologies[i]
-		for _, source := range s.Sources {
-			repartition(source.Topic)
-		}
-		for _, sink := range s.Sinks {
-			repartition(sink.Topic)
-		}
+	for _, s := range c.topics.Plan().SubTopologies {
 		for _, spec := range s.Logged() {
 			add(plan.ChangelogTopic(c.app, spec), c.topics.TaskCount(s.ID), plantopic.Config(changelogPolicy(spec)))
 		}
 	}
-	out := make([]client.NewTopic, 0, len(byName))
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		out = append(out, byName[name])
-	}
-	return out
+	return slices.SortedFunc(maps.Values(byName), func(a, b client.NewTopic) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 // CreateInternal creates missing internal topics and checks the partitions of the others. Another process may create the same

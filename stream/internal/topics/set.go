@@ -117,13 +117,7 @@ func (set *Set) Reads(layout *assign.Layout, tasks ...plan.TaskID) []client.Part
 
 // TaskCount returns the number of tasks of a sub-topology.
 func (set *Set) TaskCount(sub int) int32 {
-	var n int32
-	for _, t := range set.Layout().Tasks {
-		if t.SubTopology == sub {
-			n++
-		}
-	}
-	return n
+	return set.Layout().TaskCount(&set.plan.SubTopologies[sub], set.app)
 }
 
 // Manifest describes the durable state of the app.

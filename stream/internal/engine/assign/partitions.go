@@ -36,8 +36,14 @@ func NewLayout(p *plan.Physical, app string, existing map[string]int32) (*Layout
 	if err := l.takeExternal(p, app, existing); err != nil {
 		return nil, err
 	}
-	l.takeInternal(p, app, func(t plan.Topic) int32 { return t.Partitions })
-	l.takeInternal(p, app, func(t plan.Topic) int32 { return existing[t.FullName(app)] })
+	for _, t := range p.InternalTopics() {
+		if name := t.FullName(app); t.Partitions > l.Partitions[name] {
+			l.Partitions[name] = t.Partitions
+		}
+	}
+	for _, t := range p.InternalTopics() {
+		l.offer(t, app, existing[t.FullName(app)])
+	}
 	l.followState(p, app, existing)
 	for l.step(p, app) {
 	}
@@ -79,28 +85,14 @@ func (l *Layout) takeExternal(p *plan.Physical, app string, existing map[string]
 	return errors.Join(missing...)
 }
 
-// takeInternal calls count for each internal topic whose partition count is still unknown, and adopts any positive
-// result.
-func (l *Layout) takeInternal(p *plan.Physical, app string, count func(plan.Topic) int32) {
-	found := make(map[string]int32)
-	take := func(t plan.Topic) {
-		if name := t.FullName(app); t.Internal && l.Partitions[name] == 0 {
-			found[name] = max(found[name], count(t))
-		}
+// offer gives n partitions to an internal topic whose count is still unknown, and reports whether it did. n may be 0.
+func (l *Layout) offer(t plan.Topic, app string, n int32) bool {
+	name := t.FullName(app)
+	if !t.Internal || l.Partitions[name] != 0 || n <= 0 {
+		return false
 	}
-	for i := range p.SubTopologies {
-		for _, s := range p.SubTopologies[i].Sources {
-			take(s.Topic)
-		}
-		for _, s := range p.SubTopologies[i].Sinks {
-			take(s.Topic)
-		}
-	}
-	for name, n := range found {
-		if n > 0 {
-			l.Partitions[name] = n
-		}
-	}
+	l.Partitions[name] = n
+	return true
 }
 
 // followState sizes each new repartition topic to match the existing changelogs downstream. You can therefore insert
@@ -109,11 +101,8 @@ func (l *Layout) followState(p *plan.Physical, app string, existing map[string]i
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]
 		for _, store := range s.Stores {
-			n := existing[plan.ChangelogTopic(app, store)]
 			for _, source := range s.Sources {
-				if name := source.FullName(app); source.Internal && l.Partitions[name] == 0 && n > 0 {
-					l.Partitions[name] = n
-				}
+				l.offer(source.Topic, app, existing[plan.ChangelogTopic(app, store)])
 			}
 		}
 	}
@@ -135,13 +124,9 @@ func (l *Layout) step(p *plan.Physical, app string) bool {
 		if !l.known(s, app) {
 			continue
 		}
-		n := l.taskCount(s, app)
 		changed := false
 		for _, sink := range s.Sinks {
-			if name := sink.FullName(app); sink.Internal && l.Partitions[name] == 0 && n > 0 {
-				l.Partitions[name] = n
-				changed = true
-			}
+			changed = l.offer(sink.Topic, app, l.TaskCount(s, app)) || changed
 		}
 		if changed {
 			return true
@@ -157,15 +142,9 @@ func (l *Layout) fillGroup(s *plan.SubTopology, group []int, app string) bool {
 	for _, i := range group {
 		n = max(n, l.Partitions[s.Sources[i].FullName(app)])
 	}
-	if n == 0 {
-		return false
-	}
 	changed := false
 	for _, i := range group {
-		if name := s.Sources[i].FullName(app); s.Sources[i].Internal && l.Partitions[name] == 0 {
-			l.Partitions[name] = n
-			changed = true
-		}
+		changed = l.offer(s.Sources[i].Topic, app, n) || changed
 	}
 	return changed
 }
@@ -174,8 +153,8 @@ func (l *Layout) known(s *plan.SubTopology, app string) bool {
 	return !slices.ContainsFunc(s.Sources, func(source plan.Source) bool { return l.Partitions[source.FullName(app)] == 0 && !source.Redrive })
 }
 
-// taskCount is the largest number of partitions among the sources.
-func (l *Layout) taskCount(s *plan.SubTopology, app string) int32 {
+// TaskCount returns the number of tasks that run a sub-topology, which is the largest partition count among its sources.
+func (l *Layout) TaskCount(s *plan.SubTopology, app string) int32 {
 	var n int32
 	for _, source := range s.Sources {
 		n = max(n, l.Partitions[source.FullName(app)])

@@ -29,7 +29,7 @@ type Source struct {
 func (l *Layout) Outline(p *plan.Physical, app string) (o Outline) {
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]
-		sub := SubTopology{Tasks: l.taskCount(s, app)}
+		sub := SubTopology{Tasks: l.TaskCount(s, app)}
 		for _, source := range s.Sources {
 			sub.Sources = append(sub.Sources, Source{source.FullName(app), l.Partitions[source.FullName(app)]})
 		}

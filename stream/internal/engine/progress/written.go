@@ -44,7 +44,7 @@ func (t *Tracker) follow(topic string) {
 	t.written[topic] = w
 	for _, id := range t.plan.FlowOrder() {
 		sub := &t.plan.SubTopologies[id]
-		names := writingSub{}
+		names := writingSub{sources: sub.SourceTopics(t.app)}
 		for _, sink := range sub.Sinks {
 			for _, feed := range sink.Feeds {
 				source := sub.Sources[feed]
@@ -54,9 +54,6 @@ func (t *Tracker) follow(topic string) {
 					names.feeds = append(names.feeds, source.FullName(t.app))
 				}
 			}
-		}
-		for _, source := range sub.Sources {
-			names.sources = append(names.sources, source.FullName(t.app))
 		}
 		if names.feeds != nil {
 			w.subs = append(w.subs, names)

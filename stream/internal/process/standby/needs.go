@@ -53,17 +53,16 @@ func (b *standby) lookUpNeeds(ctx context.Context, deployment *plan.Deployment) 
 // lookUpPositions returns the checkpoints that the task has committed so far.
 func (b *standby) lookUpPositions(ctx context.Context) (map[client.Partition]worker.Position, error) {
 	cfg := b.set.cfg.Worker
-	var sources []client.Partition
-	var names []string
-	for _, source := range cfg.Plan.Of(b.id).Sources {
-		sources = append(sources, client.Partition{Topic: source.FullName(cfg.App), Partition: b.id.Partition})
-		names = append(names, source.FullName(cfg.App))
-	}
-	found, err := b.set.cfg.Client.Topics(ctx, names...)
+	found, err := b.set.cfg.Client.Topics(ctx, cfg.Plan.Of(b.id).SourceTopics(cfg.App)...)
 	if err != nil {
 		return nil, err
 	}
-	sources = slices.DeleteFunc(sources, func(p client.Partition) bool { return !found[p.Topic].Has(p.Partition) })
+	var sources []client.Partition
+	for name, topic := range found {
+		if topic.Has(b.id.Partition) {
+			sources = append(sources, client.Partition{Topic: name, Partition: b.id.Partition})
+		}
+	}
 	fetched, err := b.set.cfg.Client.CommittedSoFar(ctx, cfg.App, sources)
 	if err != nil {
 		return nil, err
