@@ -119,9 +119,7 @@ func Assign(tasks []plan.TaskID, members []Member) []Share {
 	if len(members) == 0 {
 		return nil
 	}
-	a := newAssignment(Goal{Tasks: tasks}, members)
-	a.balance()
-	return a.shares()
+	return balanced(Goal{Tasks: tasks}, members).shares()
 }
 
 // CompareTasks orders tasks by sub-topology and partition.
@@ -144,6 +142,10 @@ type load struct {
 	restored map[plan.TaskID]uint64
 	standbys []Standby
 	givesUp  bool
+	// has marks the tasks that the member will run or follow, and replicas counts its standbys for Goal.Standbys. Only
+	// [assignment.placeStandbys] uses them.
+	has      map[plan.TaskID]bool
+	replicas int
 }
 
 func (m *load) give(t plan.TaskID) {
@@ -154,19 +156,20 @@ func (m *load) give(t plan.TaskID) {
 // assignment holds the working state of the assignment algorithm.
 type assignment struct {
 	goal    Goal
-	tasks   []plan.TaskID // sorted, without duplicates
-	members []*load       // ordered by ID
-	given   map[plan.TaskID]bool
+	tasks   []plan.TaskID         // sorted, without duplicates
+	members []*load               // ordered by ID
+	kept    map[plan.TaskID]bool  // the tasks that stay with their owners
 	owner   map[plan.TaskID]*load // each task's owner before this rebalance
 
 	capacity int         // summed over all members
 	bySub    map[int]int // task count per sub-topology
 }
 
-func newAssignment(goal Goal, members []Member) *assignment {
+// balanced spreads all tasks evenly, even if that means restoring some of them on another member.
+func balanced(goal Goal, members []Member) *assignment {
 	a := &assignment{
 		goal: goal, tasks: slices.Clone(goal.Tasks),
-		given: make(map[plan.TaskID]bool, len(goal.Tasks)), owner: make(map[plan.TaskID]*load), bySub: make(map[int]int),
+		kept: make(map[plan.TaskID]bool, len(goal.Tasks)), owner: make(map[plan.TaskID]*load), bySub: make(map[int]int),
 	}
 	slices.SortFunc(a.tasks, CompareTasks)
 	a.tasks = slices.Compact(a.tasks)
@@ -174,8 +177,9 @@ func newAssignment(goal Goal, members []Member) *assignment {
 		a.bySub[t.SubTopology]++
 	}
 	for _, m := range sorted(members) {
-		l := &load{Member: m, bySub: make(map[int]int), restored: make(map[plan.TaskID]uint64)}
+		l := &load{Member: m, bySub: make(map[int]int), restored: make(map[plan.TaskID]uint64), has: make(map[plan.TaskID]bool)}
 		l.Capacity = max(1, m.Capacity)
+		a.capacity += l.Capacity
 		for _, r := range m.Restored {
 			l.restored[r.Task] = r.Offset
 		}
@@ -187,13 +191,9 @@ func newAssignment(goal Goal, members []Member) *assignment {
 		a.members = append(a.members, l)
 	}
 	a.setTargets()
-	return a
-}
-
-// balance spreads all tasks evenly, even if that means restoring some of them on another member.
-func (a *assignment) balance() {
 	a.keepOwned()
 	a.giveRest()
+	return a
 }
 
 // shares returns the finished assignment.
@@ -210,30 +210,21 @@ func (a *assignment) shares() []Share {
 // setTargets computes each member's task count in proportion to its capacity, using the largest remainder method.
 // Ties favor members that already own more than their share, so that fewer tasks move.
 func (a *assignment) setTargets() {
-	for _, m := range a.members {
-		a.capacity += m.Capacity
-	}
-	capacity := a.capacity
 	left := len(a.tasks)
-	byRemainder := slices.Clone(a.members)
 	for _, m := range a.members {
-		m.target = len(a.tasks) * m.Capacity / capacity
+		m.target = len(a.tasks) * m.Capacity / a.capacity
 		left -= m.target
 	}
-	slices.SortStableFunc(byRemainder, func(x, y *load) int {
-		rx, ry := len(a.tasks)*x.Capacity%capacity, len(a.tasks)*y.Capacity%capacity
-		if rx != ry {
-			return ry - rx
+	// A member's claim to a further task is its remainder, doubled so that the tie-break can't outweigh it.
+	claim := func(m *load) int {
+		remainder := len(a.tasks) * m.Capacity % a.capacity
+		if len(m.Owned) > m.target {
+			return 2*remainder + 1
 		}
-		if mx, my := len(x.Owned) > x.target, len(y.Owned) > y.target; mx != my {
-			if mx {
-				return -1
-			}
-			return 1
-		}
-		return 0 // the stable sort keeps these in ID order
-	})
-	for _, m := range byRemainder[:left] {
+		return 2 * remainder
+	}
+	byClaim := slices.SortedStableFunc(slices.Values(a.members), func(x, y *load) int { return claim(y) - claim(x) })
+	for _, m := range byClaim[:left] {
 		m.target++
 	}
 }
@@ -262,7 +253,7 @@ func (a *assignment) keepOwned() {
 			owned = slices.Delete(owned, drop, drop+1)
 		}
 		for _, t := range owned {
-			a.given[t] = true
+			a.kept[t] = true
 			m.give(t)
 		}
 	}
@@ -280,7 +271,7 @@ func (a *assignment) warmElsewhere(t plan.TaskID) bool {
 func (a *assignment) giveRest() {
 	var warm, cold []plan.TaskID
 	for _, t := range a.tasks {
-		if a.given[t] {
+		if a.kept[t] {
 			continue
 		}
 		if slices.ContainsFunc(a.members, func(m *load) bool { _, ok := m.restored[t]; return ok }) {
@@ -292,7 +283,6 @@ func (a *assignment) giveRest() {
 	for _, t := range append(warm, cold...) {
 		hasRoom := func(m *load) bool { return len(m.tasks) < m.target }
 		best := a.pick(hasRoom, func(x, y *load) bool { return a.better(x, y, t) })
-		a.given[t] = true
 		best.give(t)
 	}
 }

@@ -35,8 +35,7 @@ func Cooperative(goal Goal, members []Member) (shares []Share, moving int) {
 	if len(members) == 0 {
 		return nil, 0
 	}
-	a := newAssignment(goal, members)
-	a.balance()
+	a := balanced(goal, members)
 	a.waitForState()
 	moving = a.withhold()
 	a.placeStandbys()
@@ -78,18 +77,16 @@ func (a *assignment) waitForState() {
 			}
 		}
 	}
-	slices.SortFunc(moves, func(x, y move) int { return CompareTasks(x.task, y.task) })
 	// Prefer the warm-ups that are furthest along, so that their progress isn't wasted.
-	byLag := slices.Clone(moves)
-	slices.SortStableFunc(byLag, func(x, y move) int { return cmp.Compare(a.lag(x.from, x.task), a.lag(y.from, y.task)) })
+	slices.SortFunc(moves, func(x, y move) int {
+		return cmp.Or(cmp.Compare(a.lag(x.from, x.task), a.lag(y.from, y.task)), CompareTasks(x.task, y.task))
+	})
 	warmUps := make(map[*load]int)
-	for _, v := range byLag {
+	for _, v := range moves {
 		if warmUps[v.from] < a.goal.WarmUps {
 			warmUps[v.from]++
 			v.from.standbys = append(v.from.standbys, Standby{Task: v.task, WarmUp: true})
 		}
-	}
-	for _, v := range moves {
 		v.from.tasks = slices.DeleteFunc(v.from.tasks, func(t plan.TaskID) bool { return t == v.task })
 		v.to.tasks = append(v.to.tasks, v.task)
 	}
@@ -132,8 +129,19 @@ func (a *assignment) placeStandbys() {
 	if a.goal.Standbys <= 0 {
 		return
 	}
-	s := a.newStandbyPlaces()
-	room := func(m *load) bool { return s.count[m] < s.limit[m] }
+	for _, m := range a.members {
+		for _, t := range m.tasks {
+			m.has[t] = true
+		}
+		// Warm-ups don't count toward Goal.Standbys, because they will soon become active tasks.
+		for _, b := range m.standbys {
+			m.has[b.Task] = true
+		}
+	}
+	stateful := slices.DeleteFunc(slices.Clone(a.tasks), func(t plan.TaskID) bool { return !a.stateful(t) })
+	wanted := len(stateful) * a.goal.Standbys
+	room := func(m *load) bool { return m.replicas*a.capacity < wanted*m.Capacity }
+	placed := make(map[plan.TaskID]int)
 	for _, pass := range []func(m *load, t plan.TaskID) bool{
 		func(m *load, t plan.TaskID) bool { return room(m) && slices.Contains(m.Standbys, t) },
 		func(m *load, t plan.TaskID) bool { return room(m) && m.restored[t] > 0 && a.caughtUp(m, t) },
@@ -141,69 +149,26 @@ func (a *assignment) placeStandbys() {
 		func(m *load, _ plan.TaskID) bool { return room(m) },
 		func(*load, plan.TaskID) bool { return true },
 	} {
-		for _, t := range s.tasks {
-			for s.missing[t] > 0 {
-				best := s.best(t, pass)
+		for _, t := range stateful {
+			for placed[t] < a.goal.Standbys {
+				best := a.bestForStandby(t, pass)
 				if best == nil {
 					break
 				}
-				s.give(best, t)
+				best.standbys = append(best.standbys, Standby{Task: t})
+				best.has[t] = true
+				best.replicas++
+				placed[t]++
 			}
 		}
 	}
 }
 
-// standbyPlaces holds the working state for placing standbys.
-type standbyPlaces struct {
-	a       *assignment
-	tasks   []plan.TaskID // the stateful tasks, sorted
-	missing map[plan.TaskID]int
-	taken   map[plan.TaskID]map[*load]bool // the members that already have the task or a standby for it
-	count   map[*load]int
-	limit   map[*load]int // each member's fair number of standbys
-}
-
-func (a *assignment) newStandbyPlaces() *standbyPlaces {
-	s := &standbyPlaces{
-		a: a, missing: make(map[plan.TaskID]int), taken: make(map[plan.TaskID]map[*load]bool),
-		count: make(map[*load]int), limit: make(map[*load]int),
-	}
-	copies := 0
-	for _, t := range a.tasks {
-		if a.stateful(t) {
-			s.tasks = append(s.tasks, t)
-			s.missing[t] = a.goal.Standbys
-			s.taken[t] = make(map[*load]bool)
-			copies += a.goal.Standbys
-		}
-	}
-	for _, m := range a.members {
-		s.limit[m] = (copies*m.Capacity + a.capacity - 1) / a.capacity
-		for _, t := range m.tasks {
-			if a.stateful(t) {
-				s.taken[t][m] = true
-			}
-		}
-		// Warm-ups don't count toward Goal.Standbys, because they will soon become active tasks.
-		for _, b := range m.standbys {
-			s.taken[b.Task][m] = true
-		}
-	}
-	return s
-}
-
-// best picks the suitable member with the least to restore for t's next standby. Ties go to the least loaded member.
-func (s *standbyPlaces) best(t plan.TaskID, suits func(*load, plan.TaskID) bool) *load {
-	canTake := func(m *load) bool { return !s.taken[t][m] && suits(m, t) }
-	return s.a.pick(canTake, func(x, y *load) bool {
-		byStandbys := cmp.Compare(s.count[x]*y.Capacity, s.count[y]*x.Capacity)
-		return cmp.Or(cmp.Compare(s.a.lag(x, t), s.a.lag(y, t)), byStandbys, compareLoads(x, y)) < 0
+// bestForStandby picks the suitable member with the least to restore for t's next standby. Ties go to the least loaded member.
+func (a *assignment) bestForStandby(t plan.TaskID, suits func(*load, plan.TaskID) bool) *load {
+	canTake := func(m *load) bool { return !m.has[t] && suits(m, t) }
+	return a.pick(canTake, func(x, y *load) bool {
+		byStandbys := cmp.Compare(x.replicas*y.Capacity, y.replicas*x.Capacity)
+		return cmp.Or(cmp.Compare(a.lag(x, t), a.lag(y, t)), byStandbys, compareLoads(x, y)) < 0
 	})
-}
-
-func (s *standbyPlaces) give(m *load, t plan.TaskID) {
-	m.standbys = append(m.standbys, Standby{Task: t})
-	s.taken[t][m] = true
-	s.missing[t]--
-	s.count[m]++
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/leatlog/leat/internal/plan"
 )
@@ -37,8 +36,7 @@ func (p Placement) Place(tasks []plan.TaskID, workers int, reopen func(plan.Task
 		members[p[id]].Owned = append(members[p[id]].Owned, id)
 	}
 	c := Change{Next: make(Placement, len(tasks)), Revoke: make([][]plan.TaskID, workers), Open: make([][]plan.TaskID, workers)}
-	for _, share := range Assign(tasks, members) {
-		w, _ := strconv.Atoi(share.Member) // can't fail: the ID was formatted above
+	for w, share := range Assign(tasks, members) { // sorted by ID, and so by worker
 		for _, id := range share.Tasks {
 			c.Next[id] = w
 			if at, had := p[id]; !had || at != w || reopen(id) {
