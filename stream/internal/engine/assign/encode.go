@@ -27,16 +27,15 @@ func AppendMember(dst []byte, m Member) []byte {
 	dst = append(dst, version)
 	dst = binary.AppendUvarint(dst, uint64(max(1, m.Capacity)))
 	dst = binary.AppendUvarint(dst, m.Asked)
-	dst = appendTasks(appendTasks(dst, m.Owned), m.Standbys)
-	dst = binary.AppendUvarint(dst, uint64(len(m.Restored)))
-	for _, r := range m.Restored {
-		dst = appendTask(dst, r.Task)
-		dst = binary.AppendUvarint(dst, r.Offset)
-	}
+	dst = appendList(dst, m.Owned, appendTask)
+	dst = appendList(dst, m.Standbys, appendTask)
+	dst = appendList(dst, m.Restored, func(dst []byte, r Restored) []byte {
+		return binary.AppendUvarint(appendTask(dst, r.Task), r.Offset)
+	})
 	dst = appendAddress(dst, m.Program)
 	dst = binary.AppendUvarint(dst, uint64(m.Status))
 	dst = appendFlag(dst, m.IsDraining)
-	dst = appendOutline(dst, m.Outline)
+	dst = appendList(dst, m.Outline, appendSubTopology)
 	dst = appendAddress(appendAddress(dst, m.Version.Build), m.Version.Plan)
 	return appendEndpoint(appendAddress(appendAddress(dst, m.Address), m.Process), m.Liveness)
 }
@@ -48,17 +47,16 @@ func DecodeMember(b []byte) (Member, error) {
 	var m Member
 	m.Capacity = int(d.uvarint(math.MaxInt16))
 	m.Asked = d.uvarint(math.MaxUint64)
-	m.Owned = d.tasks()
-	m.Standbys = d.tasks()
-	n := d.count()
-	for range n {
-		t := d.task()
-		m.Restored = append(m.Restored, Restored{Task: t, Offset: d.uvarint(math.MaxUint64)})
-	}
+	m.Owned = d.list(d.task)
+	m.Standbys = d.list(d.task)
+	m.Restored = d.list(func() Restored { return Restored{Task: d.task(), Offset: d.uvarint(math.MaxUint64)} })
 	m.Program = d.address()
 	m.Status = transition.Status(d.uvarint(uint64(transition.Stopping)))
 	m.IsDraining = d.flag()
-	m.Outline = d.outline()
+	m.Outline = d.list(d.subTopology)
+	if m.Outline.taskCount() > maxTasks {
+		d.fail("a program has more than %d tasks", maxTasks)
+	}
 	m.Version = Version{d.address(), d.address()}
 	m.Address = d.address()
 	m.Process = d.address()
@@ -87,17 +85,12 @@ type Told struct {
 func AppendTold(dst []byte, told Told) []byte {
 	dst = appendAddress(append(dst, version), told.CopyOf)
 	dst = appendCensus(appendAddress(dst, told.Program), told.Census)
-	dst = appendTasks(appendFlag(dst, told.GivesUp), told.Tasks)
-	dst = binary.AppendUvarint(dst, uint64(len(told.Standbys)))
-	for _, s := range told.Standbys {
-		dst = appendFlag(appendTask(dst, s.Task), s.WarmUp)
-	}
-	dst = binary.AppendUvarint(dst, uint64(len(told.Peers)))
-	for _, p := range told.Peers {
+	dst = appendList(appendFlag(dst, told.GivesUp), told.Tasks, appendTask)
+	dst = appendList(dst, told.Standbys, func(dst []byte, s Standby) []byte { return appendFlag(appendTask(dst, s.Task), s.WarmUp) })
+	return appendList(dst, told.Peers, func(dst []byte, p Peer) []byte {
 		dst = appendAddress(appendAddress(dst, p.Member), p.Process)
-		dst = appendEndpoint(binary.AppendUvarint(dst, uint64(p.Workers)), p.Liveness)
-	}
-	return dst
+		return appendEndpoint(binary.AppendUvarint(dst, uint64(p.Workers)), p.Liveness)
+	})
 }
 
 // DecodeTold decodes the output of AppendTold. Empty input decodes as an empty assignment.
@@ -112,15 +105,11 @@ func DecodeTold(b []byte) (Told, error) {
 	told.Program = d.address()
 	told.Census = d.census()
 	told.GivesUp = d.flag()
-	told.Tasks = d.tasks()
-	for range d.count() {
-		s := Standby{Task: d.task()}
-		s.WarmUp = d.flag()
-		told.Standbys = append(told.Standbys, s)
-	}
-	for range d.count() {
-		told.Peers = append(told.Peers, Peer{Member: d.address(), Process: d.address(), Workers: int(d.uvarint(math.MaxInt16)), Liveness: d.endpoint()})
-	}
+	told.Tasks = d.list(d.task)
+	told.Standbys = d.list(func() Standby { return Standby{Task: d.task(), WarmUp: d.flag()} })
+	told.Peers = d.list(func() Peer {
+		return Peer{Member: d.address(), Process: d.address(), Workers: int(d.uvarint(math.MaxInt16)), Liveness: d.endpoint()}
+	})
 	return told, d.done()
 }
 
@@ -147,40 +136,20 @@ func (d *decoder) census() transition.Census {
 	}
 }
 
-func appendOutline(dst []byte, o Outline) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(o)))
-	for _, sub := range o {
-		dst = binary.AppendUvarint(dst, uint64(sub.Tasks))
-		dst = binary.AppendUvarint(dst, uint64(len(sub.Sources)))
-		for _, s := range sub.Sources {
-			dst = binary.AppendUvarint(appendAddress(dst, s.Topic), uint64(s.Partitions))
-		}
-		dst = binary.AppendUvarint(dst, uint64(len(sub.Changelogs)))
-		for _, topic := range sub.Changelogs {
-			dst = appendAddress(dst, topic)
-		}
-	}
-	return dst
+func appendSubTopology(dst []byte, sub SubTopology) []byte {
+	dst = binary.AppendUvarint(dst, uint64(sub.Tasks))
+	dst = appendList(dst, sub.Sources, func(dst []byte, s Source) []byte {
+		return binary.AppendUvarint(appendAddress(dst, s.Topic), uint64(s.Partitions))
+	})
+	return appendList(dst, sub.Changelogs, appendAddress)
 }
 
 // maxTasks limits an outline, because the leader allocates memory for each of its tasks.
 const maxTasks = 1 << 20
 
-func (d *decoder) outline() (o Outline) {
-	for range d.count() {
-		sub := SubTopology{Tasks: d.number()}
-		for range d.count() {
-			sub.Sources = append(sub.Sources, Source{Topic: d.address(), Partitions: d.number()})
-		}
-		for range d.count() {
-			sub.Changelogs = append(sub.Changelogs, d.address())
-		}
-		o = append(o, sub)
-	}
-	if o.taskCount() > maxTasks {
-		d.fail("a program has more than %d tasks", maxTasks)
-	}
-	return o
+func (d *decoder) subTopology() SubTopology {
+	source := func() Source { return Source{Topic: d.address(), Partitions: d.number()} }
+	return SubTopology{Tasks: d.number(), Sources: d.list(source), Changelogs: d.list(d.address)}
 }
 
 func appendFlag(dst []byte, set bool) []byte {
@@ -199,10 +168,11 @@ func appendEndpoint(dst []byte, e Endpoint) []byte {
 	return appendAddress(appendAddress(dst, e.Address), e.Token)
 }
 
-func appendTasks(dst []byte, tasks []plan.TaskID) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(tasks)))
-	for _, t := range tasks {
-		dst = appendTask(dst, t)
+// appendList appends a list's length and its elements.
+func appendList[T any](dst []byte, list []T, appendElement func([]byte, T) []byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(list)))
+	for _, element := range list {
+		dst = appendElement(dst, element)
 	}
 	return dst
 }
@@ -247,10 +217,6 @@ func (d *decoder) flag() bool { return d.uvarint(1) == 1 }
 
 func (d *decoder) number() int32 { return int32(d.uvarint(math.MaxInt32)) }
 
-// count reads the length of a list. Each element takes at least two bytes, so a length above half of the remaining
-// bytes is an error.
-func (d *decoder) count() int { return int(d.uvarint(uint64(len(d.b) / 2))) }
-
 func (d *decoder) task() plan.TaskID {
 	return plan.TaskID{SubTopology: int(d.uvarint(math.MaxInt32)), Partition: int32(d.uvarint(math.MaxInt32))}
 }
@@ -268,12 +234,13 @@ func (d *decoder) address() string {
 
 func (d *decoder) endpoint() Endpoint { return Endpoint{Address: d.address(), Token: d.address()} }
 
-func (d *decoder) tasks() []plan.TaskID {
-	var tasks []plan.TaskID
-	for range d.count() {
-		tasks = append(tasks, d.task())
+// list reads what appendList wrote. Each element takes at least two bytes, so a length above half of the remaining
+// bytes is an error.
+func (d *decoder) list[T any](element func() T) (list []T) {
+	for range d.uvarint(uint64(len(d.b) / 2)) {
+		list = append(list, element())
 	}
-	return tasks
+	return list
 }
 
 func (d *decoder) done() error {
