@@ -48,8 +48,6 @@ func (t *Task) Begin(source int, offset int64, committed bool, saved checkpoint.
 	}
 	if t.drain.active {
 		s.postponed = saved.Input.Postponed
-	}
-	if t.drain.active {
 		t.drain.wanted = max(t.drain.wanted, saved.Work.WantedHorizon)
 	}
 	if s.postponed == checkpoint.UntilNextProgram { // the previous run left the next record to this one
@@ -115,23 +113,22 @@ func (t *Task) Prepare() (err error) {
 	return nil
 }
 
-// Offsets appends an Offset for each source that has changed since the last commit. If none has, for example because
-// only a timer has fired, it appends the first source, which then carries the task-wide part of the checkpoint.
-func (t *Task) Offsets(dst []Offset) []Offset {
+// Offsets returns an Offset for each source that has changed since the last commit. If none has, for example because
+// only a timer has fired, it returns the first source, which then carries the task-wide part of the checkpoint.
+func (t *Task) Offsets() (offsets []Offset) {
 	taskWide := t.saveTask()
-	before := len(dst)
 	for _, s := range t.sources {
 		if !s.hasBegun() {
 			continue
 		}
 		if offset := t.saveSource(s, taskWide); s.differsFromCommitted(&offset) {
-			dst = append(dst, offset)
+			offsets = append(offsets, offset)
 		}
 	}
-	if first := slices.IndexFunc(t.sources, (*source).hasBegun); first >= 0 && len(dst) == before {
-		dst = append(dst, t.saveSource(t.sources[first], taskWide))
+	if first := slices.IndexFunc(t.sources, (*source).hasBegun); first >= 0 && len(offsets) == 0 {
+		offsets = append(offsets, t.saveSource(t.sources[first], taskWide))
 	}
-	return dst
+	return offsets
 }
 
 func (s *source) hasBegun() bool { return s.exists && s.input.position() >= 0 }

@@ -44,7 +44,7 @@ func (t *Task) Skip(source int, from, to int64) error {
 	}
 	gap := known.Before(to, max(reached, known.End().Time))
 	gap.Kind = checkpoint.Midway
-	if s.inherits() || to > max(known.End().Offset, s.cut.offset) {
+	if s.inherits() || to > max(known.End().Offset, s.cut.Offset) {
 		gap.Unknown = t.cfg.WallTime()
 	}
 	s.timeline.Gap = s.timeline.Gap.With(gap)
@@ -114,14 +114,11 @@ func (t *Task) incompleteUntil(s *source) map[string]int64 {
 	return stores
 }
 
-// noticeGap implements host.
+// noticeGap is called when the gap in a partition's timeline has grown.
 func (t *Task) noticeGap() {
-	t.gaps = gaps{mayOweRecords: true}
+	t.gaps = gaps{until: map[string]int64{}, mayOweRecords: true}
 	for _, s := range t.merge.sources {
 		for store, until := range t.incompleteUntil(s) {
-			if t.gaps.until == nil {
-				t.gaps.until = map[string]int64{}
-			}
 			t.gaps.until[store] = max(t.gaps.until[store], until)
 		}
 	}

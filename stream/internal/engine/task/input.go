@@ -98,22 +98,6 @@ func openInput(p *partition, saved *checkpoint.Input) input {
 	}
 }
 
-// host is what inputs and the merge need from their task.
-type host interface {
-	// headEventTime and eventTime call [plan.Processor.EventTime]. The first is for a source's head, and keeps the
-	// decoded record for the operators. The second is for any record.
-	headEventTime(source int, r *plan.Record) (int64, bool)
-	eventTime(source int, r *plan.Record) (int64, bool)
-	StreamTime() int64
-	// markDirty asks for a commit, punctuateSoon for a punctuation, and hurry for more frequent offset snapshots.
-	markDirty()
-	punctuateSoon()
-	hurry()
-	warn(operator string, err error)
-	// noticeGap is called when the gap in a partition's timeline has grown.
-	noticeGap()
-}
-
 // partition is the state that all kinds of input share. It outlives them, and each of them embeds it.
 type partition struct {
 	spec *plan.Source
@@ -142,7 +126,7 @@ type partition struct {
 	// times has statistics for diagnosis. No result depends on them.
 	times symptom.Times
 
-	host       host
+	host       *Task
 	drain      *drain
 	sortMemory sortMemory
 }

@@ -34,7 +34,7 @@ func TestIsolatedRecordRunsAlone(t *testing.T) {
 	if n := f.process(t, 10); n != 2 || !f.AtIsolated() {
 		t.Fatalf("%d records ran, at the isolated one: %v", n, f.AtIsolated())
 	}
-	if o := f.Offsets(nil); len(o) != 1 || o[0].Offset != 2 {
+	if o := f.Offsets(); len(o) != 1 || o[0].Offset != 2 {
 		t.Fatalf("to commit: %v", o)
 	}
 	if err := f.Committed(); err != nil {

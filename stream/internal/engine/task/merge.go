@@ -24,8 +24,7 @@ type merge struct {
 	// awaited is the source for which the earliest ordered head waits, or nil. It is only for diagnosis.
 	awaited *source
 
-	host     host
-	wallTime func() int64
+	host *Task
 }
 
 // fetchWaitMS is how long the merge waits for the next chunk of an unordered source that has a backlog. No result
@@ -35,14 +34,13 @@ const fetchWaitMS = 1000
 // noTurn comes before the turn of every record.
 var noTurn = plan.Turn{Time: plan.NoTime}
 
-func newMerge(all []*source, cfg *Config, h host) merge {
-	sources := slices.DeleteFunc(slices.Clone(all), func(s *source) bool { return !s.exists })
+func newMerge(t *Task) merge {
+	sources := slices.DeleteFunc(slices.Clone(t.sources), func(s *source) bool { return !s.exists })
 	slices.SortStableFunc(sources, func(a, b *source) int { return cmp.Compare(a.rank, b.rank) })
 	return merge{
-		sources:  sources,
-		ordered:  slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return !s.spec.Ordered }),
-		host:     h,
-		wallTime: cfg.WallTime,
+		sources: sources,
+		ordered: slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return !s.spec.Ordered }),
+		host:    t,
 	}
 }
 
@@ -139,7 +137,7 @@ func (m *merge) awaitsChunk(s *source) bool {
 	if s.spec.Ordered || s.spec.Redrive || s.buffer.caughtUp {
 		return false
 	}
-	return m.wallTime()-s.buffer.emptySince < fetchWaitMS
+	return m.host.cfg.WallTime()-s.buffer.emptySince < fetchWaitMS
 }
 
 // waitsUntil returns the wall time at which awaitsChunk stops holding back a head, or false if it holds back none.

@@ -27,7 +27,7 @@ type Cut struct {
 
 // ReadUntil returns the offset from which the serving program has processed no record in an input partition.
 func (c *Cut) ReadUntil(topic string, partition int32) int64 {
-	return c.of(topic, partition).readUntil()
+	return c.Commit(topic, partition).FirstUnread()
 }
 
 // Commit returns the serving program's commit in an input partition.
@@ -39,8 +39,7 @@ func (c *Cut) Commit(topic string, partition int32) checkpoint.Commit {
 }
 
 func (c *Cut) of(topic string, partition int32) partitionCut {
-	served := c.Commit(topic, partition)
-	own := partitionCut{offset: served.Offset, input: served.Checkpoint.Input}
+	own := partitionCut{Bookmark: c.Commit(topic, partition).Bookmark()}
 	if bookmarks := c.Included[topic]; int(partition) < len(bookmarks) {
 		own.included = &bookmarks[partition]
 	}
@@ -53,9 +52,8 @@ func (c *Cut) of(topic string, partition int32) partitionCut {
 
 // partitionCut is the part of a [Cut] that concerns one source partition.
 type partitionCut struct {
-	// offset and input are from the serving program's commit in an input partition.
-	offset int64
-	input  checkpoint.Input
+	// Bookmark is from the serving program's commit in an input partition.
+	checkpoint.Bookmark
 	// end is the partition's final offset before the cut. It is valid if hasEnd is set.
 	end    int64
 	hasEnd bool
@@ -63,26 +61,19 @@ type partitionCut struct {
 	included *checkpoint.Bookmark
 }
 
-func (c partitionCut) readUntil() int64 { return max(c.offset, c.input.ReadUntil()) }
+func (c partitionCut) readUntil() int64 { return max(c.Offset, c.Input.ReadUntil()) }
 
 // isSorted reports whether the serving program has processed only some of the records that it has read.
-func (c *partitionCut) isSorted() bool { return c.input.Sorter != nil }
+func (c *partitionCut) isSorted() bool { return c.Input.Sorter != nil }
 
 // isBeyondCut reports whether a source's head, which has the given turn, still waits in the serving program's sorter.
 func (s *source) isBeyondCut(turn plan.Turn) bool {
-	if !s.cut.isSorted() {
-		return false
-	}
-	head := checkpoint.SortKey{Turn: turn, Offset: s.input.head(1)[0].Offset}
-	if released := s.cut.input.Sorter.Released; released != nil {
-		head.Turn.Rank = released.Turn.Rank // the two programs number their sources differently
-	}
-	return head.Offset >= s.cut.offset && !s.cut.input.Processed(head)
+	return s.cut.isSorted() && !s.cut.Includes(s.input.head(1)[0].Offset, turn)
 }
 
 // isAtCut reports whether a source has processed all input records that belong to the cut.
 func (s *source) isAtCut() bool {
-	if s.inherits() || s.input.position() < s.cut.offset {
+	if s.inherits() || s.input.position() < s.cut.Offset {
 		return false
 	}
 	if !s.cut.isSorted() {
@@ -141,7 +132,7 @@ func (t *Task) followCut() {
 // removes the old row before the load gets there, all of that customer's past orders would find no row.
 func (s *source) extendLoad() {
 	if in, ok := s.input.(*topicInput); ok && s.ownPosition() < in.loadedUntil {
-		in.loadedUntil = max(in.loadedUntil, s.cut.offset)
+		in.loadedUntil = max(in.loadedUntil, s.cut.Offset)
 	}
 }
 
@@ -153,7 +144,7 @@ func (t *Task) awaitRowsFor(reader *source, chunk []plan.Record) {
 	}
 	for _, s := range t.merge.sources {
 		if s.spec.FromChangelog && slices.Contains(t.rebuild.cut.CurrentRows, s.topic) {
-			s.loadUntil = s.cut.offset
+			s.loadUntil = s.cut.Offset
 		}
 	}
 }

@@ -123,7 +123,7 @@ func New(cfg Config) (*Task, error) {
 	for i := range sub.Sources {
 		t.sources = append(t.sources, t.newSource(i))
 	}
-	t.merge = newMerge(t.sources, &cfg, t)
+	t.merge = newMerge(t)
 	t.prefetcher = newPrefetcher(&cfg)
 	t.WriteTo(cfg.Outputs)
 	return t, nil
@@ -376,17 +376,18 @@ func (t *Task) wrap(err error) error {
 	return fmt.Errorf("task %s: %w", t.cfg.ID, err)
 }
 
-// The remaining methods implement host.
+// The remaining methods are what the inputs and the merge need from their task.
 
 // StreamTime returns the greatest time of any stamp so far, in milliseconds since the epoch, or -1.
 func (t *Task) StreamTime() int64 { return t.time.streamTime }
 
+// headEventTime calls [plan.Processor.EventTime] for a source's head, and keeps the decoded record for the operators.
 func (t *Task) headEventTime(source int, r *plan.Record) (int64, bool) {
 	return t.processor.EventTime(source, r)
 }
 
-// eventTime decodes a copy, because the processor recognizes the record that it has decoded last by its address. A
-// later chunk could put a different record at the address r.
+// eventTime is like headEventTime, for any record. It decodes a copy, because the processor recognizes the record that it
+// has decoded last by its address. A later chunk could put a different record at the address r.
 func (t *Task) eventTime(source int, r *plan.Record) (int64, bool) {
 	t.scratch = *r
 	time, ok := t.processor.EventTime(source, &t.scratch)
@@ -394,10 +395,12 @@ func (t *Task) eventTime(source int, r *plan.Record) (int64, bool) {
 	return time, ok
 }
 
+// markDirty asks for a commit.
 func (t *Task) markDirty() { t.dirty = true }
 
 func (t *Task) punctuateSoon() { t.wake = 0 }
 
+// hurry asks for more frequent offset snapshots.
 func (t *Task) hurry() {
 	if t.cfg.Hurry != nil {
 		t.cfg.Hurry()

@@ -226,7 +226,7 @@ func TestOffsetsCoverWhatRan(t *testing.T) {
 	f.process(t, 1)
 	want := []Offset{{"in0", 6, 7, withClock(savedAt(10, 1))}, {"in1", 3, 2, savedAt(10, 1)}}
 	want[0].Checkpoint.Timeline = checkpoint.Timeline{First: 5, Points: []checkpoint.Point{{Offset: 6, Time: 10}}}
-	if got := f.Offsets(nil); !reflect.DeepEqual(got, want) {
+	if got := f.Offsets(); !reflect.DeepEqual(got, want) {
 		t.Errorf("offsets = %v, want %v", got, want)
 	}
 	f.process(t, 1)
@@ -234,7 +234,7 @@ func TestOffsetsCoverWhatRan(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.expect(t, "0:10", "0:20", "flush")
-	if got := f.Offsets(nil)[0]; got.Offset != 9 {
+	if got := f.Offsets()[0]; got.Offset != 9 {
 		t.Errorf("offset = %d, want 9", got.Offset)
 	}
 	if err := f.Committed(); err != nil || f.Dirty() {
@@ -243,7 +243,7 @@ func TestOffsetsCoverWhatRan(t *testing.T) {
 	// Nothing has moved: what a timer does counts as a commit all the same.
 	want = []Offset{{"in0", 9, 7, withClock(savedAt(20, 2))}}
 	want[0].Checkpoint.Timeline = checkpoint.Timeline{First: 5, Points: []checkpoint.Point{{Offset: 6, Time: 10}, {Offset: 7, Time: 20}}}
-	if got := f.Offsets(nil); !reflect.DeepEqual(got, want) {
+	if got := f.Offsets(); !reflect.DeepEqual(got, want) {
 		t.Errorf("offsets = %v", got)
 	}
 }
@@ -251,7 +251,7 @@ func TestOffsetsCoverWhatRan(t *testing.T) {
 func TestBeginSettlesTheStart(t *testing.T) {
 	f := newFixture(t, 1, 0)
 	f.Begin(0, 42, false, checkpoint.Initial())
-	if got := f.Offsets(nil); !f.Dirty() || len(got) != 1 || got[0].Offset != 42 {
+	if got := f.Offsets(); !f.Dirty() || len(got) != 1 || got[0].Offset != 42 {
 		t.Errorf("offsets = %v", got)
 	}
 	f.Begin(0, 50, true, savedAt(1234, 0))

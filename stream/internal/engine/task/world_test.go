@@ -253,7 +253,7 @@ func (w *world) commit(p *process) {
 		}
 	}
 	clear(p.written)
-	for _, o := range p.Offsets(nil) {
+	for _, o := range p.Offsets() {
 		w.committed[partition{o.Topic, p.id.Partition}] = o
 	}
 	check(w.t, p.Committed())

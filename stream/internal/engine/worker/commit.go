@@ -187,7 +187,7 @@ func (w *Worker) offsetsOf(tasks []*Task, end endFunc) (map[client.Partition]che
 	encoded := make(map[client.Partition]client.Offset)
 	offsets := make(map[client.Partition]checkpoint.Commit)
 	for _, t := range tasks {
-		for i, o := range t.Operators.Offsets(nil) {
+		for i, o := range t.Operators.Offsets() {
 			p := client.Partition{Topic: o.Topic, Partition: t.ID.Partition}
 			if i == 0 {
 				o.Checkpoint.Changelogs = t.changelogEnds(end)
