@@ -44,25 +44,22 @@ func (c Checkpoint) Encode() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if t := c.Timeline; len(metadata) > MaxSize && (len(t.Points)+len(t.Former) > 1 || len(t.Ahead) > 1) {
+	switch t := c.Timeline; {
+	case len(metadata) <= MaxSize:
+		return metadata, nil
+	case len(t.Points)+len(t.Former) > 1 || len(t.Ahead) > 1:
 		c.Timeline = t.shortest()
 		c.Provenance.LostUntil = 0 // the timeline includes it
-		return c.Encode()
-	}
-	if len(metadata) > MaxSize && len(c.Input.Failures) > fewestSpans {
+	case len(c.Input.Failures) > fewestSpans:
 		c.Input.Failures = c.Input.Failures.mergedTo(fewestSpans)
-		return c.Encode()
-	}
-	if len(metadata) > MaxSize && c.Timeline.Ahead != nil { // the last resort before the task has to stop
+	case t.Ahead != nil: // the last resort before the task has to stop
 		c.Timeline.Ahead = nil
-		return c.Encode()
-	}
-	if len(metadata) > MaxSize {
+	default:
 		return "", fmt.Errorf("%w: it needs %d bytes for %d stores, %d outputs, %d expectations and a turn path of %d bytes, "+
 			"but Kafka allows %d: move some of the task's operators to another app",
 			ErrTooLarge, len(metadata), len(c.Changelogs), len(c.Task.Promises), len(c.Task.Tallies), len(c.Task.LatestTurn.Path), MaxSize)
 	}
-	return metadata, nil
+	return c.Encode()
 }
 
 // IsCheckpoint reports whether an offset's metadata claims to be a checkpoint. It may still be damaged, or belong to

@@ -183,13 +183,11 @@ func (r Rescale) SplitInput(parent Commit, heir int32, end int64) Commit {
 func (r Rescale) SplitRepartition(parent Commit, heir int32, begin, readUntil int64) Commit {
 	c := parent.Checkpoint
 	c.Input.Sorter = nil
-	if heir >= r.From { // the parent keeps the counts
-		c.Input.Failures = nil
-	}
 	if begin < readUntil {
 		c.Input.Sorter = &Sorter{ReadUntil: readUntil}
 	}
 	if heir >= r.From {
+		c.Input.Failures = nil // the parent keeps the counts
 		c.Work.CallingSince = LongAgo
 	}
 	return Commit{Offset: begin, LeaderEpoch: -1, Checkpoint: c}

@@ -104,13 +104,8 @@ func (t Tally) Merge(e plan.Expectation, other Tally) Tally {
 // joinEarlierSlots merges the two adjacent slots with the fewest records. It considers only slots older than the
 // expectation's period.
 func joinEarlierSlots(slots []Slot) []Slot {
-	recordsInPair := func(i int) int64 { return slots[i].All + slots[i+1].All }
-	smallest := slotsPerPeriod + 1
-	for i := smallest + 1; i+1 < len(slots); i++ {
-		if recordsInPair(i) < recordsInPair(smallest) {
-			smallest = i
-		}
-	}
+	recordsInPair := func(i int) float64 { return float64(slots[i].All + slots[i+1].All) }
+	smallest := cheapest(slotsPerPeriod+1, len(slots)-1, recordsInPair)
 	slots[smallest+1].Good += slots[smallest].Good
 	slots[smallest+1].All += slots[smallest].All
 	return slices.Delete(slots, smallest, smallest+1)

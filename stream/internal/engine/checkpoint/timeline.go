@@ -256,7 +256,7 @@ func (t *Timeline) NoteAhead(record Point, partitionTime int64) {
 
 // mergeAhead merges the two records in Ahead whose times are closest for their distance.
 func (t *Timeline) mergeAhead(partitionTime int64) {
-	i := cheapest(len(t.Ahead), func(i int) float64 {
+	i := cheapest(1, len(t.Ahead), func(i int) float64 {
 		return float64(t.Ahead[i].Time-t.Ahead[i-1].Time) / float64(t.Ahead[i].Time-partitionTime)
 	})
 	t.Ahead[i].Offset = min(t.Ahead[i].Offset, t.Ahead[i-1].Offset)
@@ -277,18 +277,18 @@ func (t Timeline) shortest() Timeline {
 func (t *Timeline) thin() {
 	for len(t.Points) > mostPoints {
 		newest := last(t.Points).Time
-		i := cheapest(len(t.Points)-1, func(i int) float64 {
+		i := cheapest(1, len(t.Points)-1, func(i int) float64 {
 			return float64(t.Points[i+1].Time-t.Points[i-1].Time) / math.Sqrt(float64(newest-t.Points[i].Time+1))
 		})
 		t.Points = slices.Delete(t.Points, i, i+1)
 	}
 }
 
-// cheapest returns the index from 1 to n-1 that has the least cost.
-func cheapest(n int, cost func(i int) float64) int {
-	best := 1
+// cheapest returns the first index in [from, to) that has the least cost.
+func cheapest(from, to int, cost func(i int) float64) int {
+	best := from
 	least := math.Inf(1)
-	for i := 1; i < n; i++ {
+	for i := from; i < to; i++ {
 		if c := cost(i); c < least {
 			best = i
 			least = c
