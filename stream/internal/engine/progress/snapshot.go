@@ -80,7 +80,7 @@ func (p *Partition) Behind(offset int64) bool { return p.Committed < offset && p
 
 // HasRecords reports whether the partition may have records that the app has not processed.
 func (p *Partition) HasRecords() bool {
-	return p.End == Unknown || (p.Committed < p.End && p.Unread == Records)
+	return p.End == Unknown || p.Behind(p.End)
 }
 
 // Lag returns the number of offsets that the app has yet to commit. It includes records that are blocked by an open

@@ -214,8 +214,7 @@ type Producer interface {
 
 // Output writes to one of a [Producer]'s topics. [client.ProducerTopic] documents the methods.
 type Output interface {
-	Partitions() int32
-	Append(partition int32, timestamp int64, key, value []byte, headers []plan.Header) error
+	task.Output
 	AppendAlone(ctx context.Context, partition int32, timestamp int64, key, value []byte, headers []plan.Header) error
 	NextOffset(partition int32) int64
 	RowSize(value []byte) (size, limit int)

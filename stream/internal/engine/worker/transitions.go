@@ -253,10 +253,7 @@ func (w *Worker) stop(err error) {
 // rewind aborts the transaction and returns all tasks to their last commit.
 func (w *Worker) rewind() {
 	w.producer = nil
-	if err := w.Connect(w.ctx); err != nil {
-		if w.ctx.Err() == nil {
-			w.stop(err)
-		}
+	if !w.connectOrStop(w.ctx) {
 		return
 	}
 	for _, t := range w.tasks {

@@ -113,6 +113,15 @@ func (w *Worker) Connect(ctx context.Context) error {
 	return nil
 }
 
+// connectOrStop reports whether [Worker.Connect] has succeeded. An error makes the worker fail, unless it was interrupted.
+func (w *Worker) connectOrStop(ctx context.Context) bool {
+	err := w.Connect(ctx)
+	if err != nil && ctx.Err() == nil {
+		w.stop(err)
+	}
+	return err == nil
+}
+
 // Open adds tasks. The next steps open, restore and run them.
 func (w *Worker) Open(ids []plan.TaskID) {
 	for _, id := range ids {
@@ -264,13 +273,7 @@ func (w *Worker) EmitOpen(ctx context.Context, sub int, results *task.Provisiona
 
 // attempt calls work and recovers from any error. It returns an error only if the worker has failed for good.
 func (w *Worker) attempt(ctx context.Context, work func() error) error {
-	if w.state == Failed || ctx.Err() != nil {
-		return w.fatal
-	}
-	if err := w.Connect(ctx); err != nil {
-		if ctx.Err() == nil {
-			w.stop(err)
-		}
+	if w.state == Failed || ctx.Err() != nil || !w.connectOrStop(ctx) {
 		return w.fatal
 	}
 	w.ctx = ctx
