@@ -70,10 +70,8 @@ func (q *Service) newBrowsing(parameters url.Values) (*browsing, error) {
 	sub := &q.cfg.Plan.SubTopologies[store.sub]
 	b := &browsing{sub: sub, spec: store.spec, format: sub.RowFormat(name), prefix: parameters.Get("prefix"), to: math.MaxInt64 - 1}
 	b.slices = slicing.Of(sub, name)
-	for _, o := range sub.Operators {
-		if o.Store == name && o.Windows != nil {
-			b.calendar = o.Windows.Calendar
-		}
+	if store.windows != nil {
+		b.calendar = store.windows.Calendar
 	}
 	if err := b.parse(parameters); err != nil {
 		return nil, fmt.Errorf("%w: %w", errParameter, err)
@@ -147,11 +145,7 @@ func (b *browsing) requestOf(partition int32) Request {
 	if shown := partition < b.cursor.Partition; shown != req.Reverse {
 		limit = append(slices.Clip(limit), 0)
 	}
-	if req.Reverse {
-		req.To = limit
-	} else {
-		req.From = limit
-	}
+	req.continueAt(limit)
 	return req
 }
 

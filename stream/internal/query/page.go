@@ -3,10 +3,8 @@ package query
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -160,11 +158,10 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 	}
 	size := 0
 	limit := max(1, min(req.Limit, PageRows))
-	from, to := req.From, req.To
 	for again := true; again; {
 		again = false
 		passed := 0
-		err := engine.Scan(from, to, req.Reverse, func(key, value []byte) bool {
+		err := engine.Scan(req.From, req.To, req.Reverse, func(key, value []byte) bool {
 			if len(p.Rows) == limit || size >= pageBytes {
 				p.More = true
 				return false
@@ -175,12 +172,7 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 					return true
 				}
 				// Continue at the next position that the key can have, in this window or the next one.
-				next := req.seek(kind, key)
-				if req.Reverse {
-					to = next
-				} else {
-					from = next
-				}
+				req.continueAt(req.seek(kind, key))
 				again = true
 				return false
 			}
@@ -194,11 +186,7 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 		}
 	}
 	if p.More {
-		last := p.Rows[len(p.Rows)-1].Key
-		p.Next = last
-		if !req.Reverse {
-			p.Next = append(last[:len(last):len(last)], 0)
-		}
+		p.Next = req.boundAfter(p.Rows[len(p.Rows)-1].Key)
 	}
 	var err error
 	if req.slices != nil {
@@ -207,12 +195,20 @@ func readPage(engine state.Reader, kind state.Kind, req Request) (Page, error) {
 	return p, err
 }
 
-// continueAfter narrows the request to the keys that follow a key in the request's order.
-func (req *Request) continueAfter(key []byte) {
+// boundAfter returns the bound for [Request.continueAt] that selects the keys which follow a key in the request's order.
+func (req *Request) boundAfter(key []byte) []byte {
 	if req.Reverse {
-		req.To = key
+		return key
+	}
+	return append(slices.Clip(key), 0)
+}
+
+// continueAt moves the bound at which the request's scan begins.
+func (req *Request) continueAt(bound []byte) {
+	if req.Reverse {
+		req.To = bound
 	} else {
-		req.From = append(slices.Clip(key), 0)
+		req.From = bound
 	}
 }
 
@@ -253,19 +249,10 @@ func (req *Request) seek(kind state.Kind, key []byte) []byte {
 	case order < 0:
 		return append(at, req.Key...)
 	}
-	return nextTime(at)
-}
-
-// nextTime increments the time of a window (8 bytes) or session (16 bytes).
-func nextTime(next []byte) []byte {
-	for at := len(next) - 8; at >= 0; at -= 8 {
-		if n := binary.BigEndian.Uint64(next[at:]); n < math.MaxUint64 {
-			binary.BigEndian.PutUint64(next[at:], n+1)
-			return next
-		}
-		binary.BigEndian.PutUint64(next[at:], 0)
+	if later := statekey.PrefixEnd(at); later != nil {
+		return later
 	}
-	return bytes.Repeat([]byte{0xff}, len(next)+1) // there is no later time
+	return append(at, 0xff) // there is no later time
 }
 
 // KeyPart extracts the user's key from a stored key.
@@ -305,11 +292,7 @@ func (r *Reader) head(ctx context.Context) (Row, bool, error) {
 			return Row{}, false, err
 		}
 		r.page = p
-		if r.request.Reverse {
-			r.request.To = p.Next
-		} else {
-			r.request.From = p.Next
-		}
+		r.request.continueAt(p.Next)
 	}
 	return r.page.Rows[0], true, nil
 }

@@ -36,7 +36,7 @@ func (q *Service) scan(ctx context.Context, req *Request, yield func(Row, error)
 		if err != nil || (!isPartial(r.Key) && !yield(r, nil)) {
 			return err
 		}
-		req.continueAfter(r.Key)
+		req.continueAt(req.boundAfter(r.Key))
 	}
 	return nil
 }
