@@ -50,7 +50,7 @@ type Config struct {
 }
 
 // Set manages a process's standbys. Settle, Follow and Close must be called from one goroutine. The other methods are
-// safe for concurrent use. The set's lock and a standby's lock are never held at the same time.
+// safe for concurrent use.
 type Set struct {
 	cfg Config
 	// applying is a semaphore that limits how many standbys decode records at once, so memory use doesn't grow with the
@@ -60,7 +60,6 @@ type Set struct {
 	mu     sync.Mutex
 	copies map[plan.TaskID]*standby
 	handed map[plan.TaskID][]*changelog.Store // stores of promoted standbys, until their tasks claim them
-	closed bool
 }
 
 // standby keeps a copy of one task's stores by following their changelogs.
@@ -82,7 +81,12 @@ type standby struct {
 	asked    time.Time
 	attempt  int
 
-	mu     sync.Mutex
+	// standing is for other goroutines. It is never nil.
+	standing atomic.Pointer[standing]
+}
+
+// standing is a standby's progress at one moment. It is immutable.
+type standing struct {
 	health report.StandbyHealth
 	held   uint64 // sum of the offsets that the plan's stores have reached
 	warm   bool   // see [Set.AreWarm]
@@ -146,14 +150,10 @@ func (s *Set) Follow(wanted []assign.Standby) {
 	for _, w := range wanted {
 		s.closeStores(s.Claim(w.Task)) // release stores that were held for a task that moved away before opening
 		s.mu.Lock()
-		b := s.copies[w.Task]
-		if b == nil && !s.closed {
-			b = s.newStandby(w.Task)
-			s.copies[w.Task] = b
+		if s.copies[w.Task] == nil {
+			s.copies[w.Task] = s.newStandby(w.Task)
 		}
-		if b != nil {
-			b.warmUp.Store(w.WarmUp)
-		}
+		s.copies[w.Task].warmUp.Store(w.WarmUp)
 		s.mu.Unlock()
 	}
 	s.cfg.Monitor.Metrics.Standbys.Set(float64(len(wanted)))
@@ -163,8 +163,9 @@ func (s *Set) newStandby(id plan.TaskID) *standby {
 	ctx, cancel := context.WithCancel(context.Background())
 	b := &standby{
 		set: s, id: id, log: s.cfg.Monitor.Log.With().Stringer("task", id).Logger(), intake: intake.New(s.cfg.Fetcher, s.cfg.Damages),
-		cancel: cancel, done: make(chan struct{}), checkpoints: make(chan chan struct{}), health: report.StandbyHealth{Task: id.String()},
+		cancel: cancel, done: make(chan struct{}), checkpoints: make(chan chan struct{}),
 	}
+	b.standing.Store(&standing{health: report.StandbyHealth{Task: id.String()}})
 	go b.run(ctx)
 	return b
 }
@@ -181,9 +182,6 @@ func (s *Set) Claim(id plan.TaskID) []*changelog.Store {
 
 // Close stops all standbys and checkpoints their stores.
 func (s *Set) Close() {
-	s.mu.Lock()
-	s.closed = true
-	s.mu.Unlock()
 	s.Settle(nil, nil)
 	s.CloseUnclaimed()
 	s.cfg.Fetcher.Close()
@@ -234,11 +232,9 @@ func (b *standby) run(ctx context.Context) {
 		}
 		b.whole = false
 		b.set.closeStores(b.takeStores())
-		b.mu.Lock()
-		b.held = 0
-		b.warm = false
-		b.health.Following = false
-		b.mu.Unlock()
+		health := b.standing.Load().health
+		health.Following = false
+		b.standing.Store(&standing{health: health})
 		if err == nil {
 			continue
 		}
@@ -387,11 +383,7 @@ func (b *standby) tell() {
 		warm = warm && f.hasCaughtUp
 	}
 	warm = warm && h.Lag <= cfg.AcceptableLag
-	b.mu.Lock()
-	b.warm = warm
-	b.health = h
-	b.held = held
-	b.mu.Unlock()
+	b.standing.Store(&standing{health: h, held: held, warm: warm})
 	if warm && h.WarmUp && time.Since(b.asked) >= askAgain {
 		b.asked = time.Now()
 		b.log.Info().Int64("lag", h.Lag).Msg("a standby has caught up; requesting its task")
@@ -409,11 +401,7 @@ func (s *Set) all() []*standby {
 // AreWarm reports whether all standbys have restored their stores, and are each at most AcceptableLag offsets behind.
 // It returns true if there are no standbys.
 func (s *Set) AreWarm() bool {
-	return !slices.ContainsFunc(s.all(), func(b *standby) bool {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		return !b.warm
-	})
+	return !slices.ContainsFunc(s.all(), func(b *standby) bool { return !b.standing.Load().warm })
 }
 
 // Checkpoint makes the standbys checkpoint their stores, one after the other, until ctx ends. A promotion has to write out
@@ -435,10 +423,9 @@ func (s *Set) Checkpoint(ctx context.Context) {
 func (s *Set) Following() (health []report.StandbyHealth, reached map[plan.TaskID]uint64) {
 	reached = make(map[plan.TaskID]uint64)
 	for _, b := range s.all() {
-		b.mu.Lock()
-		health = append(health, b.health)
-		reached[b.id] = b.held
-		b.mu.Unlock()
+		now := b.standing.Load()
+		health = append(health, now.health)
+		reached[b.id] = now.held
 	}
 	return health, reached
 }
