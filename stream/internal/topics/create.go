@@ -124,7 +124,7 @@ func (c *Creator) CreateInternal(ctx context.Context, wanted []client.NewTopic) 
 			}
 		}
 		if len(missing) == 0 {
-			return c.settleConfigs(ctx, wanted)
+			return c.settleConfigs(ctx, wanted, names)
 		}
 		if try > 100 {
 			return fmt.Errorf("internal topic %q was created, but the brokers do not list it: check that Config.Bootstrap names brokers of one cluster", missing[0].Name)

@@ -24,7 +24,9 @@ type IDs struct {
 }
 
 // NewIDs returns an IDs that knows no topic yet.
-func NewIDs(c *client.Client) *IDs { return &IDs{client: c, pinned: map[string][16]byte{}} }
+func NewIDs(c *client.Client) *IDs {
+	return &IDs{client: c, first: map[string]state.LogID{}, latest: map[string]state.LogID{}, pinned: map[string][16]byte{}}
+}
 
 // LookUpCluster looks up the cluster's ID, which later lookups include in each topic's ID. Call it before the workers start.
 func (t *IDs) LookUpCluster(ctx context.Context) (err error) {
@@ -75,10 +77,7 @@ func (t *IDs) ChangelogEnds(ctx context.Context, partitions []client.Partition, 
 func (t *IDs) Note(topics map[string]*client.Topic) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.latest == nil {
-		t.first = make(map[string]state.LogID)
-		t.latest = make(map[string]state.LogID)
-	}
+
 	for name, topic := range topics {
 		id := state.LogID{Cluster: t.cluster, Topic: topic.ID}
 		t.latest[name] = id

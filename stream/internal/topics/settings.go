@@ -58,11 +58,7 @@ func RefuseDeletion(topic string, found map[string]client.ConfigEntry) error {
 
 // settleConfigs corrects the settings of internal topics, and then protects the irreplaceable ones. It returns an error
 // if records are at risk and the app may not change the setting.
-func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic) error {
-	names := make([]string, len(wanted))
-	for i, t := range wanted {
-		names[i] = t.Name
-	}
+func (c *Creator) settleConfigs(ctx context.Context, wanted []client.NewTopic, names []string) error {
 	found, err := c.client.TopicConfigs(ctx, names...)
 	if errors.Is(err, client.ErrNotAuthorized) {
 		c.log.Warn().Err(err).Strs("topics", names).Msg("the app may not read the settings of its internal topics: allow DESCRIBE_CONFIGS, " +
