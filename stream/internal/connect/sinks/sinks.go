@@ -136,15 +136,19 @@ func (s *Sinks) Start() (stop func()) {
 	}
 }
 
+// taskOf returns the task whose process writes a partition of a sink's topic to the target.
+func (cfg *Config) taskOf(t *sinkTopic, partition int32) plan.TaskID {
+	return plan.TaskID{SubTopology: t.sub, Partition: partition % cfg.Topics.TaskCount(t.sub)}
+}
+
 // owned returns the partitions that this process has to write to their targets.
 func (s *Sinks) owned() map[client.Partition]*sinkTopic {
 	ours := s.cfg.Tasks()
 	owned := make(map[client.Partition]*sinkTopic)
 	for _, t := range s.all {
 		name := t.FullName(s.cfg.App)
-		tasks := s.cfg.Topics.TaskCount(t.sub)
 		for p := range s.cfg.Topics.Layout().Partitions[name] {
-			if _, ok := ours[plan.TaskID{SubTopology: t.sub, Partition: p % tasks}]; ok {
+			if _, ok := ours[s.cfg.taskOf(t, p)]; ok {
 				owned[client.Partition{Topic: name, Partition: p}] = t
 			}
 		}

@@ -54,7 +54,6 @@ type writer struct {
 
 	// Until the writer has stopped, only its goroutine uses the remaining fields.
 	topic     [16]byte
-	tasks     int32 // number of tasks in the sub-topology
 	id        sink.Partition
 	metadata  checkpoint.Sink
 	committed int64
@@ -221,7 +220,6 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 		w.trimmed = 0
 		w.round = nil
 	}
-	w.tasks = w.cfg.Topics.TaskCount(w.sub)
 	position, err := w.findPosition(ctx)
 	if err != nil {
 		return topic, err
@@ -277,7 +275,7 @@ func (w *writer) commit(ctx context.Context) error {
 var errMoved = errors.New("the partition has moved to another process")
 
 func (w *writer) isOwner() bool {
-	_, ours := w.cfg.Tasks()[plan.TaskID{SubTopology: w.sub, Partition: w.partition.Partition % w.tasks}]
+	_, ours := w.cfg.Tasks()[w.cfg.taskOf(w.sinkTopic, w.partition.Partition)]
 	return ours
 }
 

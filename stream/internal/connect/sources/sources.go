@@ -11,11 +11,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
@@ -94,24 +94,22 @@ func (s *Sources) Run(ctx context.Context) {
 	defer watching.Wait()
 	watching.Go(func() { s.watchRemoved(ctx) })
 	for len(s.feeds) > 0 && s.awaitOwnership(ctx) {
-		runWhile(ctx, s.feeds, s.isOwner)
+		runWhile(ctx, s.feeds, s.cfg.Monitor.OwnsFirstTask)
 	}
 }
 
 // runWhile runs some feeds until this process no longer owns them, or until ctx ends.
 func runWhile(ctx context.Context, feeds []*feed, isOwner func() bool) {
-	owned, release := context.WithCancel(ctx)
-	var running sync.WaitGroup
+	var runs []func(context.Context)
 	for _, f := range feeds {
-		running.Go(func() { f.run(owned) })
+		runs = append(runs, f.run)
 	}
+	defer background.Go(ctx, runs...)()
 	for pause.For(ctx, pollInterval) {
 		if !isOwner() {
 			break
 		}
 	}
-	release()
-	running.Wait()
 }
 
 // Pause makes the sources commit and wait at their next checkpoint, or lets them continue. They stay connected. Calls must
@@ -126,18 +124,14 @@ func (s *Sources) Pause(paused bool) {
 	}
 }
 
-func (s *Sources) isOwner() bool {
-	return slices.Contains(s.cfg.Monitor.Owned(), s.cfg.Topics.Layout().Tasks[0])
-}
-
 // awaitOwnership waits until this process owns the app's first task. It returns false if ctx ends first.
 func (s *Sources) awaitOwnership(ctx context.Context) bool {
 	runningSince := time.Now()
 	explain := sync.OnceFunc(s.explainElsewhere)
-	for !s.isOwner() && pause.For(ctx, pollInterval) {
+	for !s.cfg.Monitor.OwnsFirstTask() && pause.For(ctx, pollInterval) {
 		if s.cfg.Monitor.State() != appstate.Running {
 			runningSince = time.Now()
-		} else if time.Since(runningSince) > elsewhereAfter && !s.isOwner() {
+		} else if time.Since(runningSince) > elsewhereAfter && !s.cfg.Monitor.OwnsFirstTask() {
 			explain()
 		}
 	}
@@ -170,7 +164,7 @@ func (s *Sources) Health() (list []report.SourceHealth) {
 			list = append(list, h)
 		}
 	}
-	if removed := s.removed.Load(); removed != nil && len(*removed) > 0 && s.isOwner() {
+	if removed := s.removed.Load(); removed != nil && len(*removed) > 0 && s.cfg.Monitor.OwnsFirstTask() {
 		list = append(list, *removed...)
 	}
 	return list
