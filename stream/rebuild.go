@@ -100,9 +100,7 @@ func (a *App) rebuildConfig(id string) Config {
 	if cfg.StateDir != "" {
 		cfg.StateDir = filepath.Join(cfg.StateDir, rebuildDirectory, id)
 	}
-	port := cfg.queryPort().ForRebuild()
-	cfg.Query.Listen = port.Listen
-	cfg.Query.Advertise = port.Advertise
+	cfg.Query = QueryPort(cfg.queryPort().ForRebuild())
 	if cfg.LivenessListen != member.LivenessOff {
 		cfg.LivenessListen = ""
 	}
