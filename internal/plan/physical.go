@@ -121,6 +121,24 @@ func (s *SubTopology) SourceTopics(app string) (topics []string) {
 	return topics
 }
 
+// TopicsWithoutRedrives is like [SubTopology.SourceTopics], but omits the topics of redriven dead letters.
+func (s *SubTopology) TopicsWithoutRedrives(app string) (topics []string) {
+	for _, source := range s.Sources {
+		if !source.Redrive {
+			topics = append(topics, source.FullName(app))
+		}
+	}
+	return topics
+}
+
+// Sources returns the sources of all sub-topologies.
+func (p *Physical) Sources() (sources []Source) {
+	for _, s := range p.SubTopologies {
+		sources = append(sources, s.Sources...)
+	}
+	return sources
+}
+
 // InternalTopics returns the topics that the app creates for its repartitions and sinks. A topic can appear more than once.
 func (p *Physical) InternalTopics() (topics []Topic) {
 	for _, s := range p.SubTopologies {

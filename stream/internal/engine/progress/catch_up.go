@@ -46,17 +46,15 @@ func NewCatchUp(p *plan.Physical, app string, last int, limits Limits) *CatchUp 
 		return !slices.ContainsFunc(c.sourcesOf(sub), func(topic string) bool { return slices.Contains(upstream, topic) })
 	})
 	var fromTasks []string
-	for _, sub := range p.SubTopologies {
-		for _, source := range sub.Sources {
-			if source.Redrive {
-				continue
-			}
-			c.Topics = append(c.Topics, source.FullName(app))
-			if source.Internal {
-				fromTasks = append(fromTasks, source.FullName(app))
-			} else if slices.Contains(upstream, source.Name) {
-				c.idleMS = max(c.idleMS, limits.idleMS(source))
-			}
+	for _, source := range p.Sources() {
+		if source.Redrive {
+			continue
+		}
+		c.Topics = append(c.Topics, source.FullName(app))
+		if source.Internal {
+			fromTasks = append(fromTasks, source.FullName(app))
+		} else if slices.Contains(upstream, source.Name) {
+			c.idleMS = max(c.idleMS, limits.idleMS(source))
 		}
 	}
 	hops := slices.Repeat([][]string{fromTasks}, len(fromTasks)) // no record passes a repartition topic twice
@@ -96,13 +94,8 @@ func (c *CatchUp) patienceMS() int64 {
 	return 2*c.idleMS + watermarkDelayMS // the timeout starts again if a task moves
 }
 
-func (c *CatchUp) sourcesOf(sub int) (topics []string) {
-	for _, source := range c.plan.SubTopologies[sub].Sources {
-		if !source.Redrive {
-			topics = append(topics, source.FullName(c.app))
-		}
-	}
-	return topics
+func (c *CatchUp) sourcesOf(sub int) []string {
+	return c.plan.SubTopologies[sub].TopicsWithoutRedrives(c.app)
 }
 
 // holdsDueResults reports whether one of a sub-topology's tasks holds a result whose time some input upstream has reached.

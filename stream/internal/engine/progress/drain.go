@@ -112,10 +112,8 @@ func independentParts(p *plan.Physical, app string) walk.Union {
 		lastUser[topic] = id
 	}
 	for id, sub := range p.SubTopologies {
-		for _, source := range sub.Sources {
-			if !source.Redrive {
-				connect(id, source.FullName(app))
-			}
+		for _, topic := range sub.TopicsWithoutRedrives(app) {
+			connect(id, topic)
 		}
 		for _, sink := range sub.Sinks {
 			if !sink.DeadLetter || p.Input(sink.Name) != nil {
@@ -259,9 +257,9 @@ func lastBackfills(p *plan.Physical, app string, d *plan.Deployment, matches fun
 	generations := map[string]int64{}
 	for _, sub := range p.SubTopologies {
 		for _, b := range d.BackfillsOf(&sub) {
-			for _, source := range sub.Sources {
-				if matches(b) && !source.Redrive {
-					generations[source.FullName(app)] = b.Generation
+			for _, topic := range sub.TopicsWithoutRedrives(app) {
+				if matches(b) {
+					generations[topic] = b.Generation
 				}
 			}
 		}

@@ -65,11 +65,9 @@ type Failovers struct {
 // snapshots show how far they are.
 func NewFailovers(p *plan.Physical, limits Limits) Failovers {
 	f := Failovers{timeout: limits.Failover}
-	for _, sub := range p.SubTopologies {
-		for _, s := range sub.Sources {
-			if !s.Internal && !s.Redrive && p.FeedOf(s.Name) == nil {
-				f.Topics = append(f.Topics, s.Name)
-			}
+	for _, s := range p.Sources() {
+		if !s.Internal && !s.Redrive && p.FeedOf(s.Name) == nil {
+			f.Topics = append(f.Topics, s.Name)
 		}
 	}
 	return f

@@ -108,8 +108,7 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 		waitsForThis := other.ID == sub || slices.Contains(slices.Concat(p.BeforeClock(app, other.ID)...), t.sub.Sources[0].FullName(app))
 		t.holdsClock = t.holdsClock || waitsForThis
 		if !waitsForThis { // otherwise the clocks in a cycle would wait for each other
-			stages := p.Upstream(app, other.ID, func(plan.Source) bool { return true })
-			t.clocked = append(t.clocked, stages[len(stages)-1])
+			t.clocked = append(t.clocked, other.TopicsWithoutRedrives(app))
 		}
 	}
 	t.written = map[string]*written{}

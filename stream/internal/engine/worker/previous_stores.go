@@ -49,9 +49,9 @@ func (c *Config) WithPreviousStores(id plan.TaskID, deployment *plan.Deployment,
 // hasBackfilled reports whether a task has committed all backfills of a generation.
 func (c *Config) hasBackfilled(id plan.TaskID, generation int64, positions map[client.Partition]Position) bool {
 	hasCommitted := false
-	for _, source := range c.Plan.Of(id).Sources {
-		saved := positions[client.Partition{Topic: source.FullName(c.App), Partition: id.Partition}].Checkpoint
-		if saved.Task.Commits == 0 || source.Redrive {
+	for _, topic := range c.Plan.Of(id).TopicsWithoutRedrives(c.App) {
+		saved := positions[client.Partition{Topic: topic, Partition: id.Partition}].Checkpoint
+		if saved.Task.Commits == 0 {
 			continue
 		}
 		if saved.Work.Deployed.Backfilled < generation {

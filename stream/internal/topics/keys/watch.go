@@ -74,11 +74,9 @@ func (w *Watch) endSample(now time.Time) {
 // ones were exceptions, it reports record.KafkaHash. split reports keys that appear in several partitions, once per topic.
 func Watches(p *plan.Physical, found func(topic string, by record.Partitioner), split func(topic string)) map[string]*Watch {
 	watches := make(map[string]*Watch)
-	for _, sub := range p.SubTopologies {
-		for _, s := range sub.Sources {
-			if s.Keyed && !s.Internal && !s.Redrive {
-				watches[s.Name] = &Watch{topic: s.Name, found: found, split: split}
-			}
+	for _, s := range p.Sources() {
+		if s.Keyed && !s.Internal && !s.Redrive {
+			watches[s.Name] = &Watch{topic: s.Name, found: found, split: split}
 		}
 	}
 	return watches
