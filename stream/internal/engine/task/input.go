@@ -126,9 +126,8 @@ type partition struct {
 	// times has statistics for diagnosis. No result depends on them.
 	times symptom.Times
 
-	host       *Task
-	drain      *drain
-	sortMemory sortMemory
+	host  *Task
+	drain *drain
 }
 
 // wantsChunk, consume, position and save are the defaults for an input that doesn't sort.

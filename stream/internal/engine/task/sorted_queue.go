@@ -34,7 +34,7 @@ type sortedQueue struct {
 
 // openSortedQueue returns a queue that continues from a saved sorter, which can be nil.
 func openSortedQueue(p *partition, saved *checkpoint.Sorter) *sortedQueue {
-	q := &sortedQueue{unread: &p.buffer, waiting: sorter{memory: p.sortMemory}}
+	q := &sortedQueue{unread: &p.buffer, waiting: sorter{memory: sortMemory{limit: p.host.cfg.SortBytes, spill: p.host.cfg.Spill}}}
 	if saved == nil {
 		return q
 	}

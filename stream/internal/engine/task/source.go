@@ -47,15 +47,14 @@ func (t *Task) newSource(index int) *source {
 	spec := &t.cfg.Sub.Sources[index]
 	s := &source{
 		partition: partition{
-			spec:       spec,
-			index:      index,
-			topic:      spec.FullName(t.cfg.App),
-			number:     t.cfg.ID.Partition,
-			rank:       t.cfg.Deployment.Rank(spec.Rank),
-			buffer:     fetchBuffer{wallTime: t.cfg.WallTime, effort: &t.effort},
-			host:       t,
-			drain:      &t.drain,
-			sortMemory: sortMemory{limit: t.cfg.SortBytes, spill: t.cfg.Spill},
+			spec:   spec,
+			index:  index,
+			topic:  spec.FullName(t.cfg.App),
+			number: t.cfg.ID.Partition,
+			rank:   t.cfg.Deployment.Rank(spec.Rank),
+			buffer: fetchBuffer{wallTime: t.cfg.WallTime, effort: &t.effort},
+			host:   t,
+			drain:  &t.drain,
 		},
 		exists:    t.cfg.ID.Partition < t.cfg.Partitions[index],
 		start:     -1,

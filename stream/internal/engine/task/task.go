@@ -99,12 +99,9 @@ func (e *eventTime) reach(turn *plan.Turn) bool {
 // maxRun is the maximum number of records between two punctuations.
 const maxRun = 1024
 
-// New returns a task that has not started.
-func New(cfg Config) (*Task, error) {
+// New returns a task that has not started. cfg.Partitions, cfg.Outputs and cfg.Stores must match cfg.Sub.
+func New(cfg Config) *Task {
 	sub := cfg.Sub
-	if len(cfg.Partitions) != len(sub.Sources) || len(cfg.Outputs) != len(sub.Sinks) || len(cfg.Stores) != len(sub.Stores) {
-		return nil, fmt.Errorf("task %s: Partitions, Outputs and Stores must match the sub-topology", cfg.ID)
-	}
 	cfg.Deployment = cmp.Or(cfg.Deployment, &plan.Deployment{})
 	if cfg.Spill == nil {
 		cfg.Spill = &MemorySpill{}
@@ -126,7 +123,7 @@ func New(cfg Config) (*Task, error) {
 	t.merge = newMerge(t)
 	t.prefetcher = newPrefetcher(&cfg)
 	t.WriteTo(cfg.Outputs)
-	return t, nil
+	return t
 }
 
 // ID returns the task's ID.

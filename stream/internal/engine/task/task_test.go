@@ -102,15 +102,12 @@ func newFixture(t *testing.T, sources int, partition int32) *fixture {
 		sub.Sources = append(sub.Sources, plan.Source{Topic: plan.Topic{Name: fmt.Sprintf("in%d", i)}, Rank: int32(i)})
 		counts[i] = 2
 	}
-	task, err := New(Config{
+	task := New(Config{
 		App: "app", Sub: sub, ID: plan.TaskID{Partition: partition}, Partitions: counts, Outputs: []Output{f.out},
 		PartitionOf: func(key []byte, n int32) int32 { return int32(key[0]) % n },
 		WallTime:    func() int64 { return f.now },
 		TopicIDs:    make([][16]byte, sources), Interrupt: new(atomic.Bool), Warn: func(string, error) {},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	f.Task = task
 	for i := range sources {
 		task.Begin(i, 0, true, checkpoint.Initial())
@@ -283,10 +280,7 @@ func TestNarrowSourcesAreNotRead(t *testing.T) {
 	f := newFixture(t, 2, 1)
 	cfg := f.cfg
 	cfg.Partitions = []int32{2, 1}
-	task, err := New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	task := New(cfg)
 	if !task.Reads(0) || task.Reads(1) || task.Needs(1) {
 		t.Error("the task reads a partition that is not there")
 	}
@@ -373,14 +367,11 @@ func benchmark(b *testing.B, processor func(plan.Context) plan.Processor, stores
 	for range stores {
 		sub.Stores = append(sub.Stores, state.Spec{Name: "counts"})
 	}
-	task, err := New(Config{
+	task := New(Config{
 		Sub: sub, Partitions: []int32{1}, Outputs: []Output{new(discard)}, Stores: stores,
 		TopicIDs: make([][16]byte, 1), Interrupt: new(atomic.Bool),
 		PartitionOf: func(key []byte, n int32) int32 { return int32(key[0]) % n }, WallTime: func() int64 { return 0 },
 	})
-	if err != nil {
-		b.Fatal(err)
-	}
 	task.Begin(0, 0, true, checkpoint.Initial())
 	if err := task.Start(false); err != nil {
 		b.Fatal(err)

@@ -135,9 +135,7 @@ func (w *world) start(p *process) {
 		check(w.t, s.Restored(context.Background()))
 		cfg.Stores = append(cfg.Stores, s)
 	}
-	var err error
-	p.Task, err = task.New(cfg)
-	check(w.t, err)
+	p.Task = task.New(cfg)
 	for i, s := range p.sub.Sources {
 		o, found := w.committed[partition{s.FullName(app), p.id.Partition}]
 		p.Begin(i, o.Offset, found, stored(o))

@@ -48,12 +48,10 @@ func (t *Task) open() (worked bool, err error) {
 	if !t.background(t.lookUpWithRoom) {
 		return false, nil
 	}
-	if err = t.found.err; err == nil {
-		err = t.create()
+	if t.found.err != nil {
+		return true, unrecoverable{fmt.Errorf("task %s: open: %w", t.ID, t.found.err)}
 	}
-	if err != nil {
-		return true, unrecoverable{fmt.Errorf("task %s: open: %w", t.ID, err)}
-	}
+	t.create()
 	return true, nil
 }
 
@@ -232,7 +230,7 @@ func (c *Config) CheckpointIntervalOf(id plan.TaskID) time.Duration {
 }
 
 // create builds the underlying task.Task, and starts restoring its stores.
-func (t *Task) create() (err error) {
+func (t *Task) create() {
 	w := t.worker
 	observer := w.cfg.Observer
 	t.Sub = t.found.sub
@@ -260,10 +258,7 @@ func (t *Task) create() (err error) {
 			s.WriteTo(changelogWriter{t, i})
 		}
 	}
-	t.Operators, err = task.New(cfg)
-	if err != nil {
-		return err
-	}
+	t.Operators = task.New(cfg)
 	t.Stores = t.found.stores
 	t.phase = restoring
 	for i, p := range t.Sources {
@@ -275,5 +270,4 @@ func (t *Task) create() (err error) {
 	for i := range t.Stores {
 		t.beginRestore(i)
 	}
-	return nil
 }

@@ -119,9 +119,7 @@ func (t *Task) restore() (worked bool, err error) {
 	if err := t.Operators.Start(t.worker.state >= Searching); err != nil {
 		return true, err
 	}
-	if processor := t.Operators.Processor(); processor != nil {
-		t.locator.Store(processor)
-	}
+	t.locator.Store(t.Operators.Processor())
 	t.run()
 	t.worker.log.Debug().Stringer("task", t.ID).Msg("the task is running")
 	return true, nil
