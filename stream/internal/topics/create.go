@@ -25,7 +25,6 @@ type Creator struct {
 	app         string
 	client      *client.Client
 	topics      *Set
-	ids         *IDs
 	log         zerolog.Logger
 	replication int16
 	acceptsLoss bool
@@ -40,7 +39,7 @@ type Creator struct {
 // changelogs that a restore has cut.
 func NewCreator(set *Set, replication int16, acceptsLoss bool, log zerolog.Logger) *Creator {
 	return &Creator{
-		app: set.app, client: set.client, topics: set, ids: set.ids, log: log,
+		app: set.cfg.App, client: set.cfg.Client, topics: set, log: log,
 		replication: replication, acceptsLoss: acceptsLoss, tombstones: make(map[string]record.TombstoneRetention),
 	}
 }
@@ -163,7 +162,7 @@ func (c *Creator) CreateIfOwnEvents(ctx context.Context, topic string) error {
 	if err := c.CreateInternal(ctx, wanted); err != nil {
 		return err
 	}
-	_, err := c.ids.LookUp(ctx, topic)
+	_, err := c.topics.cfg.IDs.LookUp(ctx, topic)
 	return err
 }
 

@@ -33,11 +33,8 @@ type Config struct {
 // The layout is nil until [Set.LayOut] has succeeded. After that it can be replaced, but is never modified. All methods
 // except [Set.UseRebuilds], [Set.UseDeployment] and [Set.AssumePartitions] are safe for concurrent use.
 type Set struct {
-	app    string
-	plan   *plan.Physical
-	client *client.Client
-	ids    *IDs
-	drain  bool
+	// cfg.Plan is replaced by [Set.UseRebuilds] and [Set.UseDeployment].
+	cfg Config
 	// repartition marks the internal topics whose records are deleted after processing. It never changes.
 	repartition map[string]bool
 	// assumed holds the argument of [Set.AssumePartitions].
@@ -48,7 +45,7 @@ type Set struct {
 
 // NewSet returns the topics of a plan. It does not ask the cluster yet.
 func NewSet(cfg Config) *Set {
-	set := &Set{app: cfg.App, plan: cfg.Plan, client: cfg.Client, ids: cfg.IDs, drain: cfg.Drain, repartition: make(map[string]bool)}
+	set := &Set{cfg: cfg, repartition: make(map[string]bool)}
 	for _, s := range cfg.Plan.SubTopologies {
 		for _, source := range s.Sources {
 			set.repartition[source.FullName(cfg.App)] = source.Internal || source.Redrive
@@ -62,11 +59,13 @@ func NewSet(cfg Config) *Set {
 
 // UseRebuilds points the plan's stores at the changelogs of rebuilds, see [plan.Physical.WithRebuilds]. Call it only
 // before other goroutines use the Set.
-func (set *Set) UseRebuilds(rebuilds map[string]string) { set.plan = set.plan.WithRebuilds(rebuilds) }
+func (set *Set) UseRebuilds(rebuilds map[string]string) {
+	set.cfg.Plan = set.cfg.Plan.WithRebuilds(rebuilds)
+}
 
 // UseDeployment applies [plan.Physical.WithChangedJoins] to the plan. Call it right after [Set.UseRebuilds].
 func (set *Set) UseDeployment(d *plan.Deployment) {
-	set.plan = set.plan.WithChangedJoins(d.ChangedJoins)
+	set.cfg.Plan = set.cfg.Plan.WithChangedJoins(d.ChangedJoins)
 }
 
 // AssumePartitions makes [Set.LayOut] use the partition counts that a rescale is going to give some topics. Call it only
@@ -74,7 +73,7 @@ func (set *Set) UseDeployment(d *plan.Deployment) {
 func (set *Set) AssumePartitions(counts map[string]int32) { set.assumed = counts }
 
 // Plan returns the plan with the changelogs that the process will use. It doesn't change after startup.Deployer.Prepare.
-func (set *Set) Plan() *plan.Physical { return set.plan }
+func (set *Set) Plan() *plan.Physical { return set.cfg.Plan }
 
 // Layout returns the app's current tasks and partition counts. The layout is replaced when partitions are added, so
 // call Layout only once if you need a consistent view.
@@ -92,7 +91,7 @@ func (set *Set) Internal(source string) bool { return set.repartition[source] }
 // LeastPartitions returns the layout's partition count for a topic through which the app sends records to its own tasks, and 0
 // for other topics. Just after a rescale, some brokers may still report the previous count.
 func (set *Set) LeastPartitions(topic string) int32 {
-	if set.Internal(topic) || set.plan.FeedOf(topic) != nil {
+	if set.Internal(topic) || set.cfg.Plan.FeedOf(topic) != nil {
 		return set.Layout().Partitions[topic]
 	}
 	return 0
@@ -100,14 +99,14 @@ func (set *Set) LeastPartitions(topic string) int32 {
 
 // Names returns the sorted names of all topics that the plan reads or writes, including internal ones.
 func (set *Set) Names() []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(set.plan.Topics(set.app)))))
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(set.cfg.Plan.Topics(set.cfg.App)))))
 }
 
 // Reads returns the partitions that tasks read, in order.
 func (set *Set) Reads(layout *assign.Layout, tasks ...plan.TaskID) []client.Partition {
 	var out []client.Partition
 	for _, id := range tasks {
-		for _, topic := range layout.Reads(set.plan, set.app, id) {
+		for _, topic := range layout.Reads(set.cfg.Plan, set.cfg.App, id) {
 			out = append(out, client.Partition{Topic: topic, Partition: id.Partition})
 		}
 	}
@@ -117,12 +116,12 @@ func (set *Set) Reads(layout *assign.Layout, tasks ...plan.TaskID) []client.Part
 
 // TaskCount returns the number of tasks of a sub-topology.
 func (set *Set) TaskCount(sub int) int32 {
-	return set.Layout().TaskCount(&set.plan.SubTopologies[sub], set.app)
+	return set.Layout().TaskCount(&set.cfg.Plan.SubTopologies[sub], set.cfg.App)
 }
 
 // Manifest describes the durable state of the app.
 func (set *Set) Manifest() *deploy.Manifest {
-	return deploy.NewManifest(set.plan, set.app, set.Layout().Partitions)
+	return deploy.NewManifest(set.cfg.Plan, set.cfg.App, set.Layout().Partitions)
 }
 
 // PartitionsOf returns the partitions that the layout has for some topics.
@@ -136,7 +135,7 @@ func (set *Set) PartitionsOf(topics ...string) (partitions []client.Partition) {
 // IgnoresAddedPartitions reports whether the app keeps using only a topic's previous partitions. A drain does that for
 // sink topics, so that no record can overtake an earlier one with the same key.
 func (set *Set) IgnoresAddedPartitions(topic string) bool {
-	return set.drain && slices.Contains(set.Manifest().SinkTopics(), topic)
+	return set.cfg.Drain && slices.Contains(set.Manifest().SinkTopics(), topic)
 }
 
 // NamesOf returns the distinct topics in a sorted list of partitions.
