@@ -28,6 +28,22 @@ func Every(ctx context.Context, d time.Duration) func(yield func() bool) {
 	}
 }
 
+// Earlier returns the earlier of two times.
+func Earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// Later returns the later of two times.
+func Later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
 // Since returns when a condition began to hold, or the zero time if it doesn't hold now. previous is the result of the last call.
 func Since(previous time.Time, holds bool, now time.Time) time.Time {
 	if !holds {

@@ -97,12 +97,7 @@ func (f *failures) add(id plan.TaskID, err error, now time.Time, jitter float64,
 }
 
 // resumeAt returns the time at which all pauses are over.
-func (r *recovery) resumeAt() time.Time {
-	if r.ofTask.resume.After(r.ofRecord.resume) {
-		return r.ofTask.resume
-	}
-	return r.ofRecord.resume
-}
+func (r *recovery) resumeAt() time.Time { return pause.Later(r.ofTask.resume, r.ofRecord.resume) }
 
 // canEndBackOff reports whether the task's pause is over, so that it can resume once the other tasks have committed.
 // r may be nil.

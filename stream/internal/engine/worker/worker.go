@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/engine/task"
@@ -413,31 +414,27 @@ func (w *Worker) Idle() time.Time {
 		w.producer.Send()
 	}
 	until := w.nextPunctuate
-	before := func(at time.Time) {
-		if at.Before(until) {
-			until = at
-		}
-	}
+
 	if w.dirty() {
-		before(commit)
+		until = pause.Earlier(until, commit)
 	}
 	for _, t := range w.tasks {
 		if r := w.recoveries[t.ID]; r != nil {
 			for _, resume := range []time.Time{r.ofTask.resume, r.ofRecord.resume} {
 				if w.now.Before(resume) {
-					before(resume)
+					until = pause.Earlier(until, resume)
 				}
 			}
 		}
 		if t.pauses {
-			before(w.now.Add(alignPause))
+			until = pause.Earlier(until, w.now.Add(alignPause))
 		}
 		if w.runs(t) {
 			if ms, waits := t.Operators.WaitsUntil(); waits {
-				before(time.UnixMilli(ms))
+				until = pause.Earlier(until, time.UnixMilli(ms))
 			}
 			if ms, wakes := t.Operators.WakesAt(); wakes {
-				before(time.UnixMilli(ms))
+				until = pause.Earlier(until, time.UnixMilli(ms))
 			}
 		}
 	}

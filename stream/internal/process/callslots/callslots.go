@@ -81,17 +81,10 @@ func (l *limiter) awaitTurn(ctx context.Context) error {
 		return err
 	}
 	defer l.gate.Release(1)
-	turn := later(l.next, asked)
+	turn := pause.Later(l.next, asked)
 	if !pause.For(ctx, time.Until(turn)) {
 		return ctx.Err()
 	}
-	l.next = later(turn, time.Now().Add(-timerSlack)).Add(l.interval)
+	l.next = pause.Later(turn, time.Now().Add(-timerSlack)).Add(l.interval)
 	return nil
-}
-
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
@@ -237,9 +238,7 @@ func (t *loop) ring() {
 		t.reports.ring(signs)
 		t.heeds.Committed = false
 		t.heeds.Hurried = t.heeds.Hurried && !signs.Hurried
-		if due := time.Now().Add(progress.LagInterval + t.allowance + reportsLateAfter); due.Before(t.lateAt) {
-			t.lateAt = due
-		}
+		t.lateAt = pause.Earlier(t.lateAt, time.Now().Add(progress.LagInterval+t.allowance+reportsLateAfter))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 )
@@ -203,14 +204,9 @@ func (t *Tail) AsOf() time.Time {
 	oldest := time.Now()
 	for p, offset := range t.offsets {
 		end, at, _ := t.fetcher.Seen(client.Partition{Topic: t.topic, Partition: int32(p)})
-		if reached := t.fresh[p].Observe(progress.Partition{Committed: offset, End: end}, at); reached.Before(oldest) {
-			oldest = reached
-		}
+		oldest = pause.Earlier(oldest, t.fresh[p].Observe(progress.Partition{Committed: offset, End: end}, at))
 	}
-	if oldest.Before(t.opened) {
-		return t.opened
-	}
-	return oldest
+	return pause.Later(oldest, t.opened)
 }
 
 // Close stops fetching.
