@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
@@ -49,21 +51,17 @@ func (b *batchSize) stored(records int) {
 // own permits, so a slow target doesn't delay other sinks.
 type share struct {
 	fetcher   *client.Fetcher
-	permits   chan struct{}
+	permits   *semaphore.Weighted
 	hasPermit bool
 	bytes     int
 }
 
-func (s *share) awaitPermit(ctx context.Context) error {
+func (s *share) awaitPermit(ctx context.Context) (err error) {
 	if !s.hasPermit {
-		select {
-		case s.permits <- struct{}{}:
-			s.hasPermit = true
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+		err = s.permits.Acquire(ctx, 1)
+		s.hasPermit = err == nil
 	}
-	return nil
+	return err
 }
 
 // hold sets the memory in use, and releases the permit if the process can afford that memory.
@@ -78,7 +76,7 @@ func (s *share) hold(bytes int) {
 func (s *share) releasePermit() {
 	if s.hasPermit {
 		s.hasPermit = false
-		<-s.permits
+		s.permits.Release(1)
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
@@ -67,7 +69,7 @@ func Open(cfg Config) (s *Sinks, err error) {
 			if sink.Target == nil {
 				continue
 			}
-			t := &sinkTopic{Sink: sink, sub: sub.ID, permits: make(chan struct{}, max(4, runtime.GOMAXPROCS(0)))}
+			t := &sinkTopic{Sink: sink, sub: sub.ID, permits: semaphore.NewWeighted(int64(max(4, runtime.GOMAXPROCS(0))))}
 			s.all = append(s.all, t)
 			if sink.Target.Order != nil {
 				s.join(t)
@@ -105,10 +107,10 @@ func (s *Sinks) Close() error {
 // sinkTopic is the internal topic that buffers a sink's records.
 type sinkTopic struct {
 	plan.Sink
-	sub     int            // the sub-topology that writes the topic
-	letters *client.Writer // nil without a dead-letter topic
-	server  *server        // nil unless the target is sink.Ordered
-	permits chan struct{}  // semaphore for decoding; see [share]
+	sub     int                 // the sub-topology that writes the topic
+	letters *client.Writer      // nil without a dead-letter topic
+	server  *server             // nil unless the target is sink.Ordered
+	permits *semaphore.Weighted // for decoding; see [share]
 }
 
 // Start runs the sinks. Call stop after the last commit of the workers, while the process is still in the group.

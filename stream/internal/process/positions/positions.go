@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
@@ -37,13 +39,13 @@ type Finder struct {
 		Fresh(context.Context) (struct{}, error)
 		Close()
 	}
-	// lookups is the semaphore for admit.
-	lookups chan struct{}
+	// lookups has the slots for admit.
+	lookups *semaphore.Weighted
 }
 
 // NewFinder returns a Finder that tells fingerprints where each input resumes.
 func NewFinder(cfg wiring.Base, fingerprints *Fingerprints) *Finder {
-	f := &Finder{cfg: cfg, fingerprints: fingerprints, lookups: make(chan struct{}, lookupsAtOnce)}
+	f := &Finder{cfg: cfg, fingerprints: fingerprints, lookups: semaphore.NewWeighted(lookupsAtOnce)}
 	f.offsetChecks = coalesce.New(10*time.Millisecond, func(ctx context.Context) (struct{}, error) {
 		return struct{}{}, cfg.Deployer.Checker().CheckOffsets(ctx)
 	})
@@ -61,12 +63,10 @@ const lookupsAtOnce = 32
 // Thousands of tasks can open at once, and the process's heartbeats must not queue behind their requests. A lookup
 // holds its slot for at most a second, so lookups that are waiting for a leader don't block the others.
 func (f *Finder) admit(ctx context.Context) (done func()) {
-	select {
-	case <-ctx.Done():
+	if f.lookups.Acquire(ctx, 1) != nil {
 		return func() {}
-	case f.lookups <- struct{}{}:
 	}
-	leave := sync.OnceFunc(func() { <-f.lookups })
+	leave := sync.OnceFunc(func() { f.lookups.Release(1) })
 	late := time.AfterFunc(time.Second, leave)
 	return func() { late.Stop(); leave() }
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
@@ -53,9 +54,9 @@ type Config struct {
 // safe for concurrent use.
 type Set struct {
 	cfg Config
-	// applying is a semaphore that limits how many standbys decode records at once, so memory use doesn't grow with the
+	// applying limits how many standbys decode records at once, so memory use doesn't grow with the
 	// number of standbys.
-	applying chan struct{}
+	applying *semaphore.Weighted
 
 	mu     sync.Mutex
 	copies map[plan.TaskID]*standby
@@ -110,7 +111,7 @@ func (f *followed) end() int64 { return max(f.target, f.feed.End, f.next) }
 
 // New returns a set without standbys.
 func New(cfg Config) *Set {
-	return &Set{cfg: cfg, applying: make(chan struct{}, max(2, runtime.GOMAXPROCS(0))), copies: make(map[plan.TaskID]*standby), handed: make(map[plan.TaskID][]*changelog.Store)}
+	return &Set{cfg: cfg, applying: semaphore.NewWeighted(int64(max(2, runtime.GOMAXPROCS(0)))), copies: make(map[plan.TaskID]*standby), handed: make(map[plan.TaskID][]*changelog.Store)}
 }
 
 // Settle stops the standbys that are no longer wanted. If a standby's task is moving to this process, its stores stay
@@ -290,12 +291,10 @@ func (b *standby) followOnce(ctx context.Context) error {
 
 // apply applies fetched records. It checks ctx between chunks, because a task may wait for the stores.
 func (b *standby) apply(ctx context.Context) error {
-	select {
-	case b.set.applying <- struct{}{}:
-		defer func() { <-b.set.applying }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := b.set.applying.Acquire(ctx, 1); err != nil {
+		return err
 	}
+	defer b.set.applying.Release(1)
 	b.intake.Take()
 	for _, f := range b.stores {
 		for ctx.Err() == nil {
