@@ -70,9 +70,7 @@ func (c controls) Kill(cut func()) {
 	} else {
 		cut()
 	}
-	if p != nil && p.member.Liveness != nil {
-		p.member.Liveness.Close()
-	}
+	c.RefusePeers()
 	c.app.monitor.Fail(errors.New("killed by the test"))
 	if p != nil {
 		p.Client.Close() // otherwise Run spends seconds trying to leave the group

@@ -39,10 +39,10 @@ type globalTables struct {
 	tables map[string]*task.Global // by topic
 	intake *intake.Intake
 	feeds  map[client.Partition]*globalFeed
-	sizes  map[string]int // partition counts as of the last call to TopicsChecked
-	grown  chan struct{}  // signals that topics may have new partitions
-	tick   *time.Ticker
-	stop   func() // see background.Go
+	sizes  map[string]int   // partition counts as of the last call to TopicsChecked
+	grown  chan struct{}    // signals that topics may have new partitions
+	tick   <-chan time.Time // nil if there are no tables
+	stop   func()           // see background.Go
 }
 
 // globalFeed reads one partition of a global table. next is the next offset to apply, and target is the partition's
@@ -57,10 +57,9 @@ func openGlobalTables(ctx context.Context, cfg globalConfig) (*globalTables, err
 	g := &globalTables{
 		cfg: cfg, tables: make(map[string]*task.Global), intake: intake.New(cfg.Fetcher, cfg.Damages),
 		feeds: make(map[client.Partition]*globalFeed), sizes: make(map[string]int), grown: make(chan struct{}, 1), stop: func() {},
-		tick: time.NewTicker(time.Second),
 	}
-	if len(cfg.Plan.Globals) == 0 {
-		g.tick.Stop()
+	if len(cfg.Plan.Globals) > 0 {
+		g.tick = time.Tick(time.Second)
 	}
 	if err := g.restore(ctx); err != nil {
 		return nil, errors.Join(err, g.Close())
@@ -155,9 +154,7 @@ func (g *globalTables) await(ctx context.Context) error {
 	g.reportProgress()
 	select {
 	case <-g.intake.Ready():
-		return nil
-	case <-g.tick.C: // keeps progress reports coming while an open transaction blocks the fetch
-		return nil
+	case <-g.tick: // keeps progress reports coming while an open transaction blocks the fetch
 	case <-g.grown:
 		for _, name := range g.cfg.Plan.Globals {
 			// If the topic was deleted, reading resumes once it is recreated.
@@ -165,10 +162,9 @@ func (g *globalTables) await(ctx context.Context) error {
 				g.cfg.Monitor.Log.Warn().Err(err).Str("topic", name).Msg("could not check a global table for new partitions")
 			}
 		}
-		return ctx.Err()
 	case <-ctx.Done():
-		return ctx.Err()
 	}
+	return ctx.Err()
 }
 
 // reportProgress reports each table's lag to the monitor.
@@ -261,7 +257,6 @@ func (g *globalTables) Readers() map[string]state.Reader {
 // Close stops the goroutine and closes the tables. All tasks must have stopped.
 func (g *globalTables) Close() error {
 	g.stop()
-	g.tick.Stop()
 	g.cfg.Fetcher.Close()
 	g.intake.Close()
 	var failed []error

@@ -22,30 +22,25 @@ const (
 // roster lists an app's processes and their tasks, as of one description of the group. It is immutable.
 type roster struct {
 	members []status.Process
-	owners  map[string]int // indexes into members, by task
+	owners  map[string]status.Process // by task
 	// isCurrent is unset if the group may have changed since, because the last lookup met a rebalance or an outage.
 	isCurrent bool
 }
 
 func newRoster(group *client.GroupDescription) roster {
-	r := roster{owners: map[string]int{}, isCurrent: true}
-	for i, m := range group.Members {
+	r := roster{owners: map[string]status.Process{}, isCurrent: true}
+	for _, m := range group.Members {
 		p := status.ProcessOf(group.Group, m)
 		r.members = append(r.members, p)
 		for _, task := range p.Tasks {
-			r.owners[task] = i
+			r.owners[task] = p
 		}
 	}
 	return r
 }
 
 // ownerOf returns the process that runs a task, or the zero value.
-func (r roster) ownerOf(id plan.TaskID) status.Process {
-	if i, ok := r.owners[id.String()]; ok {
-		return r.members[i]
-	}
-	return status.Process{}
-}
+func (r roster) ownerOf(id plan.TaskID) status.Process { return r.owners[id.String()] }
 
 // member returns the process with an ID, or the zero value.
 func (r roster) member(id string) status.Process {

@@ -128,9 +128,7 @@ func CompareTasks(a, b plan.TaskID) int {
 }
 
 func sorted(members []Member) []Member {
-	out := slices.Clone(members)
-	slices.SortFunc(out, func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
-	return out
+	return slices.SortedFunc(slices.Values(members), func(a, b Member) int { return strings.Compare(a.ID, b.ID) })
 }
 
 // load tracks what has been assigned to one member so far.

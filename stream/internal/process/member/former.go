@@ -27,9 +27,7 @@ func (m *Member) joining(ctx context.Context, member string) {
 			m.log.Warn().Err(err).Str("file", path).Msg("could not read the previous member ID; its tasks may wait for the session timeout")
 		}
 	})
-	m.mu.Lock()
-	self := assign.Peer{Member: member, Process: m.process, Workers: m.cfg.Workers, Liveness: m.endpoint()}
-	m.mu.Unlock()
+	self := assign.Peer{Member: member, Process: m.Process(), Workers: m.cfg.Workers, Liveness: m.endpoint()}
 	content, err := json.Marshal(self)
 	if err == nil {
 		err = os.WriteFile(path, content, 0o644)
