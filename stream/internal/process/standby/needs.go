@@ -17,23 +17,17 @@ import (
 // reviewInterval is how often a standby checks which stores its task needs, as long as that can change.
 const reviewInterval = 5 * time.Second
 
-// needs lists the stores that a task would have to restore if it opened now.
+// lookUpNeeds lists the stores that the task would have to restore if it opened now.
 //
 // During a deploy, those differ from the plan's stores. A store that starts empty has no changelog until the cutover.
 // And until the task has corrected a rebuilt table's outputs, it also needs the table's previous store.
-type needs struct {
-	stores []state.Spec
-	// areFinal is set if these are exactly the plan's stores with a changelog.
-	areFinal bool
-}
-
-func (b *standby) lookUpNeeds(ctx context.Context, deployment *plan.Deployment) (needs, error) {
+func (b *standby) lookUpNeeds(ctx context.Context, deployment *plan.Deployment) ([]state.Spec, error) {
 	cfg := b.set.cfg.Worker
 	var positions map[client.Partition]worker.Position
 	if len(deployment.BackfillsOf(cfg.Plan.Of(b.id))) > 0 {
 		var err error
 		if positions, err = b.lookUpPositions(ctx); err != nil {
-			return needs{}, err
+			return nil, err
 		}
 	}
 	var stores []state.Spec
@@ -41,13 +35,13 @@ func (b *standby) lookUpNeeds(ctx context.Context, deployment *plan.Deployment) 
 		p := cfg.Changelog(b.id, spec)
 		found, err := b.set.cfg.Client.Topics(ctx, p.Topic)
 		if err != nil {
-			return needs{}, err
+			return nil, err
 		}
 		if found[p.Topic].Has(p.Partition) {
 			stores = append(stores, spec)
 		}
 	}
-	return needs{stores: stores, areFinal: slices.Equal(stores, cfg.Plan.Of(b.id).Logged())}, nil
+	return stores, nil
 }
 
 // lookUpPositions returns the checkpoints that the task has committed so far.
@@ -86,11 +80,11 @@ func (b *standby) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.closeAllBut(needed.stores)
-	if err := cfg.RemovePreviousStores(b.id, deployment, needed.stores); err != nil {
+	b.closeAllBut(needed)
+	if err := cfg.RemovePreviousStores(b.id, deployment, needed); err != nil {
 		b.log.Warn().Err(err).Msg("a store from before a rebuild couldn't be removed; it only takes up disk space")
 	}
-	missing := slices.DeleteFunc(slices.Clone(needed.stores), func(spec state.Spec) bool {
+	missing := slices.DeleteFunc(slices.Clone(needed), func(spec state.Spec) bool {
 		return slices.ContainsFunc(b.stores, func(f *followed) bool { return f.store.Spec() == spec })
 	})
 	if err := cfg.SetAsidePreviousStores(ctx, b.id, deployment, missing); err != nil {
@@ -102,7 +96,7 @@ func (b *standby) open(ctx context.Context) error {
 		}
 	}
 	b.reviewAt = time.Time{}
-	if !needed.areFinal {
+	if areFinal := slices.Equal(needed, cfg.Plan.Of(b.id).Logged()); !areFinal {
 		b.reviewAt = time.Now().Add(reviewInterval)
 	}
 	b.whole = true

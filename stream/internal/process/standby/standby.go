@@ -76,7 +76,7 @@ type standby struct {
 	checkpoints chan chan struct{}
 
 	// Only the goroutine uses these until it ends.
-	stores   []*followed // see [needs]
+	stores   []*followed // see [standby.lookUpNeeds]
 	whole    bool        // all stores are open and valid
 	reviewAt time.Time   // when to check again which stores the task needs; zero if that can't change
 	asked    time.Time
