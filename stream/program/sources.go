@@ -49,13 +49,11 @@ func hasFiniteInput(p *plan.Physical) bool {
 	if readsStdin(p) { // like a Unix filter, exit at the end of stdin even if there are other inputs
 		return !slices.ContainsFunc(p.Feeds, func(f plan.Feed) bool { return !f.IsFinite() })
 	}
-	for _, sub := range p.SubTopologies {
-		for _, s := range sub.Sources {
-			feed := p.FeedOf(s.Name)
-			isFinite := feed != nil && feed.IsFinite()
-			if !isFinite && !s.Internal && !s.Written {
-				return false
-			}
+	for _, s := range p.Sources() {
+		feed := p.FeedOf(s.Name)
+		isFinite := feed != nil && feed.IsFinite()
+		if !isFinite && !s.Internal && !s.Written {
+			return false
 		}
 	}
 	return len(p.Feeds) > 0 && len(p.Entities) == 0 // an entity's input never ends, since commands can arrive at any time

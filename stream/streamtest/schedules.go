@@ -79,11 +79,9 @@ func advice(p *plan.Physical) string {
 // eventTimes returns a function that extracts a record's event time the way p's sources do.
 func eventTimes(p *plan.Physical) func(string, *plan.Record) int64 {
 	codecs := map[string]*plan.Codec{}
-	for _, sub := range p.SubTopologies {
-		for _, s := range sub.Sources {
-			if s.NewCodec != nil {
-				codecs[s.Name] = s.NewCodec(p.Registry)
-			}
+	for _, s := range p.Sources() {
+		if s.NewCodec != nil {
+			codecs[s.Name] = s.NewCodec(p.Registry)
 		}
 	}
 	return func(topic string, r *plan.Record) int64 {

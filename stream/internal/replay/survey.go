@@ -169,23 +169,21 @@ func (r *replay) findDeployed(ctx context.Context) (err error) {
 		}
 		maps.Copy(d.ends, ends)
 	}
-	for _, s := range r.Plan.SubTopologies {
-		for _, source := range s.Sources {
-			topic := source.FullName(r.App)
-			for i := range r.layout.Partitions[topic] {
-				o, known := d.committed[client.Partition{Topic: topic, Partition: i}]
-				d.unseen = d.unseen || !known || o.Checkpoint.UnfinishedSince(i) != 0
-				d.calling = d.calling || o.Checkpoint.Work.CallingSince != 0
-				if saved := &o.Checkpoint; len(saved.Work.Holding) > 0 && saved.Input.Reached > 0 {
-					d.holding = min(d.holding, saved.Input.Reached)
-				}
+	for _, source := range r.Plan.Sources() {
+		topic := source.FullName(r.App)
+		for i := range r.layout.Partitions[topic] {
+			o, known := d.committed[client.Partition{Topic: topic, Partition: i}]
+			d.unseen = d.unseen || !known || o.Checkpoint.UnfinishedSince(i) != 0
+			d.calling = d.calling || o.Checkpoint.Work.CallingSince != 0
+			if saved := &o.Checkpoint; len(saved.Work.Holding) > 0 && saved.Input.Reached > 0 {
+				d.holding = min(d.holding, saved.Input.Reached)
 			}
-			if source.Internal {
-				if err := r.findUnderWay(ctx, &source); errors.Is(err, client.ErrNotAuthorized) {
-					d.unseen = true
-				} else if err != nil {
-					return err
-				}
+		}
+		if source.Internal {
+			if err := r.findUnderWay(ctx, &source); errors.Is(err, client.ErrNotAuthorized) {
+				d.unseen = true
+			} else if err != nil {
+				return err
 			}
 		}
 	}

@@ -38,7 +38,7 @@ const restMS = 1000
 // NewEndOfInput returns a detector that hasn't seen a snapshot yet.
 func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
 	e := &EndOfInput{roundsLeft: 2*len(p.SubTopologies) + 2}
-	var written []string
+	_, written, _ := p.Topics(app)
 	for _, sub := range p.SubTopologies {
 		for _, source := range sub.Sources {
 			e.Topics = append(e.Topics, source.FullName(app))
@@ -47,7 +47,6 @@ func NewEndOfInput(p *plan.Physical, app string) *EndOfInput {
 			}
 		}
 		for _, sink := range sub.Sinks {
-			written = append(written, sink.FullName(app))
 			if sink.Target != nil {
 				e.Topics = append(e.Topics, sink.FullName(app))
 			}

@@ -83,10 +83,8 @@ func sortsRepartition(s plan.Source) bool { return s.Internal && s.Ordered }
 
 // feedsSorter reports whether an ordered operator reads a repartition topic that a sub-topology writes.
 func feedsSorter(p *plan.Physical, sub *plan.SubTopology) bool {
-	return slices.ContainsFunc(p.SubTopologies, func(reader plan.SubTopology) bool {
-		return slices.ContainsFunc(reader.Sources, func(source plan.Source) bool {
-			return sortsRepartition(source) && slices.ContainsFunc(sub.Sinks, func(sink plan.Sink) bool { return sink.Internal && sink.Name == source.Name })
-		})
+	return slices.ContainsFunc(p.Sources(), func(source plan.Source) bool {
+		return sortsRepartition(source) && slices.ContainsFunc(sub.Sinks, func(sink plan.Sink) bool { return sink.Internal && sink.Name == source.Name })
 	})
 }
 

@@ -37,12 +37,10 @@ func (p Program) own() (own []catalog.Original) {
 // used returns the events topics that the program's entities write, or that its topology reads.
 func (p Program) used() []catalog.Original {
 	used := p.own()
-	for _, sub := range p.Plan.SubTopologies {
-		for _, s := range sub.Sources {
-			o := catalog.EventsOf(entityinfo.EntityOf(s.Name))
-			if s.ReadsEvents() && !slices.Contains(used, o) {
-				used = append(used, o)
-			}
+	for _, s := range p.Plan.Sources() {
+		o := catalog.EventsOf(entityinfo.EntityOf(s.Name))
+		if s.ReadsEvents() && !slices.Contains(used, o) {
+			used = append(used, o)
 		}
 	}
 	return used

@@ -39,10 +39,7 @@ type check struct {
 func NewJudge(p *plan.Physical, app string) *Judge {
 	j := &Judge{}
 	for _, sub := range p.SubTopologies {
-		var sources []string
-		for _, s := range sub.Sources {
-			sources = append(sources, s.FullName(app))
-		}
+		sources := sub.SourceTopics(app)
 		for _, e := range sub.Expectations {
 			feeds := func(s plan.Source) bool { return reaches(&sub, s.Operator, e.Operator) }
 			j.checks = append(j.checks, &check{Expectation: e, sources: sources, upstream: p.Upstream(app, sub.ID, feeds)})

@@ -89,9 +89,7 @@ func (w *watch) work(now time.Time) *symptom.Process {
 	}
 	for _, id := range w.owned {
 		t := symptom.Task{ID: id, Failure: w.failures[id], Restores: w.restoresOf(id)}
-		for _, s := range w.cfg.Plan.Of(id).Sources {
-			t.Topics = append(t.Topics, s.FullName(w.cfg.App))
-		}
+		t.Topics = w.cfg.Plan.Of(id).SourceTopics(w.cfg.App)
 		work.Tasks = append(work.Tasks, t)
 	}
 	w.mu.RUnlock()

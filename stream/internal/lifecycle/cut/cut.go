@@ -52,12 +52,10 @@ func Plan(program *plan.Physical, app string, r *deploy.Rebuild, partitions map[
 func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, idle time.Duration) *Rebuild {
 	app := plan.RebuildApp(serving.App, pending.ID)
 	r := &Rebuild{serving: serving, pending: pending, own: deploy.NewManifest(p, app, nil), plan: p, idleMS: map[string]int64{}, feeds: map[string]feed{}}
-	for _, sub := range p.SubTopologies {
-		for _, source := range sub.Sources {
-			if !source.Internal {
-				r.inputs = append(r.inputs, source.Name)
-				r.idleMS[source.Name] = cmp.Or(source.IdleTimeout.Milliseconds(), max(idle.Milliseconds(), source.DisorderMS))
-			}
+	for _, source := range p.Sources() {
+		if !source.Internal {
+			r.inputs = append(r.inputs, source.Name)
+			r.idleMS[source.Name] = cmp.Or(source.IdleTimeout.Milliseconds(), max(idle.Milliseconds(), source.DisorderMS))
 		}
 	}
 	for _, o := range r.own.Operators {
@@ -366,10 +364,7 @@ func (p *Position) latestTurns() plan.Turns {
 		if slices.ContainsFunc(sub.Sources, func(s plan.Source) bool { return s.FromChangelog }) {
 			continue // the turns of a changelog's records mean nothing to the app
 		}
-		var topics []string
-		for _, source := range sub.Sources {
-			topics = append(topics, source.FullName(p.own.App))
-		}
+		topics := sub.SourceTopics(p.own.App)
 		commits := commitsIn(p.rebuilt, topics)
 		for i, source := range sub.Sources {
 			if !source.Ordered {

@@ -12,14 +12,12 @@ import (
 // the app's first start, so they are recorded once and then reused.
 func (d *Deployer) settleBeginnings(ctx context.Context) (plantopic.Beginnings, error) {
 	ids := make(map[string]string)
-	for i := range d.Topics.Plan().SubTopologies {
-		for _, s := range d.Topics.Plan().SubTopologies[i].Sources {
-			if s.Start == plan.Latest && !s.Internal {
-				if err := d.creator.CreateIfOwnEvents(ctx, s.Name); err != nil {
-					return nil, err
-				}
-				ids[s.Name] = plantopic.TopicID(d.IDs.LastID(s.Name).Topic)
+	for _, s := range d.Topics.Plan().Sources() {
+		if s.Start == plan.Latest && !s.Internal {
+			if err := d.creator.CreateIfOwnEvents(ctx, s.Name); err != nil {
+				return nil, err
 			}
+			ids[s.Name] = plantopic.TopicID(d.IDs.LastID(s.Name).Topic)
 		}
 	}
 	if len(ids) == 0 {

@@ -86,12 +86,7 @@ func (d *Deployer) NeedsHandover() bool { return d.IsRebuilding() || d.IsRescali
 func programID(p *plan.Physical, app string) string {
 	h := fnv.New64a()
 	for i := range p.SubTopologies {
-		var topics []string
-		for _, s := range p.SubTopologies[i].Sources {
-			if !s.Redrive { // programs with different error policies can run side by side
-				topics = append(topics, s.FullName(app))
-			}
-		}
+		topics := p.SubTopologies[i].TopicsWithoutRedrives(app) // programs with different error policies can run side by side
 		slices.Sort(topics)
 		fmt.Fprintln(h, i, topics)
 		if slices.ContainsFunc(p.SubTopologies[i].Operators, func(o plan.Operator) bool { return len(o.Rules) > 0 }) {
