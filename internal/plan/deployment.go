@@ -140,8 +140,11 @@ func (b *Backfill) TemporaryStores() (stores []state.Spec) {
 	return stores
 }
 
-// BackfillsOf returns the backfills of a sub-topology.
+// BackfillsOf returns the backfills of a sub-topology. d may be nil.
 func (d *Deployment) BackfillsOf(sub *SubTopology) []Backfill {
+	if d == nil {
+		return nil
+	}
 	return slices.DeleteFunc(slices.Clone(d.Backfills), func(b Backfill) bool {
 		return !slices.ContainsFunc(sub.Operators, b.startsAt)
 	})
@@ -154,7 +157,7 @@ func (b *Backfill) startsAt(o Operator) bool {
 	return o.Store == b.Store
 }
 
-// BackfillsIn returns the backfills of one of a sub-topology's tasks.
+// BackfillsIn returns the backfills of one of a sub-topology's tasks. d may be nil.
 func (d *Deployment) BackfillsIn(sub *SubTopology, partition int32) []Backfill {
 	return slices.DeleteFunc(d.BackfillsOf(sub), func(b Backfill) bool { return b.Collected != nil && partition >= b.Collected.Partitions })
 }

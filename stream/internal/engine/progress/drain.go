@@ -251,9 +251,6 @@ func (s *Snapshot) HasBackfills(p *plan.Physical, app string, d *plan.Deployment
 
 // lastBackfills returns the generation of each task's last matching backfill, by source topic. d may be nil.
 func lastBackfills(p *plan.Physical, app string, d *plan.Deployment, matches func(plan.Backfill) bool) map[string]int64 {
-	if d == nil || len(d.Backfills) == 0 {
-		return nil
-	}
 	generations := map[string]int64{}
 	for _, sub := range p.SubTopologies {
 		for _, b := range d.BackfillsOf(&sub) {

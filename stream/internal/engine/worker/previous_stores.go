@@ -25,9 +25,6 @@ type storeFiles interface {
 
 // backfillsIn returns a task's backfills. deployment may be nil.
 func (c *Config) backfillsIn(id plan.TaskID, deployment *plan.Deployment) []plan.Backfill {
-	if deployment == nil {
-		return nil
-	}
 	return deployment.BackfillsIn(c.Plan.Of(id), id.Partition)
 }
 
