@@ -129,10 +129,13 @@ func (s savedBuffer) load(dir string, buffer *rowtable.Table) error {
 		for n := firstSegment(f); len(content) > 0; n++ {
 			var segment []byte
 			segment, content, err = cutSegment(content)
-			if _, next := buffer.Segments(); err == nil && n == next { // skip a segment that is obsolete, or follows a missing one
-				err = buffer.Restore(segment)
-			}
 			if err != nil {
+				return fmt.Errorf("%s: segment %d: %w", f.name, n, err)
+			}
+			if _, next := buffer.Segments(); n != next {
+				continue // the segment is obsolete, or an earlier segment is missing
+			}
+			if err := buffer.Restore(segment); err != nil {
 				return fmt.Errorf("%s: segment %d: %w", f.name, n, err)
 			}
 		}
