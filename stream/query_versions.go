@@ -53,7 +53,7 @@ func (v *VersionView[K, V]) asOf(ctx context.Context, key K, at int64, opts []Qu
 	case more && at < v.rows.Horizon(next.clock):
 		return topology.VersionedValue[V]{}, false, nil
 	case more:
-		version.To = next.time
+		version.To = next.time()
 	}
 	return version, true, nil
 }
@@ -121,7 +121,7 @@ func (v *VersionView[K, V]) backward(ctx context.Context, rows *query.Reader, ne
 		if err != nil {
 			return err
 		}
-		version.To = next.time
+		version.To = next.time()
 		if (found && !yield(version, nil)) || row.from <= first {
 			return nil
 		}
@@ -139,7 +139,7 @@ func (v *VersionView[K, V]) forward(ctx context.Context, rows *query.Reader, las
 		}
 		row, more, err = takeVersion(ctx, rows)
 		if more {
-			version.To = row.time
+			version.To = row.time()
 		}
 		if err == nil && found && !yield(version, nil) {
 			return nil
@@ -206,8 +206,15 @@ type versionHead struct {
 	row   query.Row
 	from  int64
 	clock []byte
-	// time is from as a time. Unlike from, it is zero only if there is no version.
-	time time.Time
+	ok    bool
+}
+
+// time returns the time from which the version is valid, or the zero time for the zero value.
+func (h versionHead) time() time.Time {
+	if !h.ok {
+		return time.Time{}
+	}
+	return time.UnixMilli(h.from).UTC()
 }
 
 // takeVersion reads the next version from rows.
@@ -220,5 +227,5 @@ func takeVersion(ctx context.Context, rows *query.Reader) (h versionHead, found 
 	if !ok {
 		return h, false, fmt.Errorf("stream: a versioned store has an invalid key: %x", next.Key)
 	}
-	return versionHead{row: next, from: from, clock: rows.Clock(), time: time.UnixMilli(from).UTC()}, true, nil
+	return versionHead{row: next, from: from, clock: rows.Clock(), ok: true}, true, nil
 }

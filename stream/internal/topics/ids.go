@@ -77,7 +77,6 @@ func (t *IDs) ChangelogEnds(ctx context.Context, partitions []client.Partition, 
 func (t *IDs) Note(topics map[string]*client.Topic) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-
 	for name, topic := range topics {
 		id := state.LogID{Cluster: t.cluster, Topic: topic.ID}
 		t.latest[name] = id

@@ -213,16 +213,20 @@ func (a *assignment) setTargets() {
 		m.target = len(a.tasks) * m.Capacity / a.capacity
 		left -= m.target
 	}
-	// A member's claim to a further task is its remainder, doubled so that the tie-break can't outweigh it.
-	claim := func(m *load) int {
-		remainder := len(a.tasks) * m.Capacity % a.capacity
-		if len(m.Owned) > m.target {
-			return 2*remainder + 1
+	byRemainder := slices.SortedStableFunc(slices.Values(a.members), func(x, y *load) int {
+		rx, ry := len(a.tasks)*x.Capacity%a.capacity, len(a.tasks)*y.Capacity%a.capacity
+		if rx != ry {
+			return ry - rx
 		}
-		return 2 * remainder
-	}
-	byClaim := slices.SortedStableFunc(slices.Values(a.members), func(x, y *load) int { return claim(y) - claim(x) })
-	for _, m := range byClaim[:left] {
+		if mx, my := len(x.Owned) > x.target, len(y.Owned) > y.target; mx != my {
+			if mx {
+				return -1
+			}
+			return 1
+		}
+		return 0 // the stable sort keeps these in ID order
+	})
+	for _, m := range byRemainder[:left] {
 		m.target++
 	}
 }

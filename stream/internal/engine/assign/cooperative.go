@@ -87,6 +87,8 @@ func (a *assignment) waitForState() {
 			warmUps[v.from]++
 			v.from.standbys = append(v.from.standbys, Standby{Task: v.task, WarmUp: true})
 		}
+	}
+	for _, v := range moves {
 		v.from.tasks = slices.DeleteFunc(v.from.tasks, func(t plan.TaskID) bool { return t == v.task })
 		v.to.tasks = append(v.to.tasks, v.task)
 	}

@@ -30,7 +30,8 @@ func AppendMember(dst []byte, m Member) []byte {
 	dst = appendList(dst, m.Owned, appendTask)
 	dst = appendList(dst, m.Standbys, appendTask)
 	dst = appendList(dst, m.Restored, func(dst []byte, r Restored) []byte {
-		return binary.AppendUvarint(appendTask(dst, r.Task), r.Offset)
+		dst = appendTask(dst, r.Task)
+		return binary.AppendUvarint(dst, r.Offset)
 	})
 	dst = appendAddress(dst, m.Program)
 	dst = binary.AppendUvarint(dst, uint64(m.Status))

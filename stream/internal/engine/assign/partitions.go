@@ -101,8 +101,9 @@ func (l *Layout) followState(p *plan.Physical, app string, existing map[string]i
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]
 		for _, store := range s.Stores {
+			n := existing[plan.ChangelogTopic(app, store)]
 			for _, source := range s.Sources {
-				l.offer(source.Topic, app, existing[plan.ChangelogTopic(app, store)])
+				l.offer(source.Topic, app, n)
 			}
 		}
 	}
@@ -124,9 +125,12 @@ func (l *Layout) step(p *plan.Physical, app string) bool {
 		if !l.known(s, app) {
 			continue
 		}
+		n := l.TaskCount(s, app)
 		changed := false
 		for _, sink := range s.Sinks {
-			changed = l.offer(sink.Topic, app, l.TaskCount(s, app)) || changed
+			if l.offer(sink.Topic, app, n) {
+				changed = true
+			}
 		}
 		if changed {
 			return true
@@ -144,7 +148,9 @@ func (l *Layout) fillGroup(s *plan.SubTopology, group []int, app string) bool {
 	}
 	changed := false
 	for _, i := range group {
-		changed = l.offer(s.Sources[i].Topic, app, n) || changed
+		if l.offer(s.Sources[i].Topic, app, n) {
+			changed = true
+		}
 	}
 	return changed
 }

@@ -274,7 +274,10 @@ func (w *Worker) EmitOpen(ctx context.Context, sub int, results *task.Provisiona
 
 // attempt calls work and recovers from any error. It returns an error only if the worker has failed for good.
 func (w *Worker) attempt(ctx context.Context, work func() error) error {
-	if w.state == Failed || ctx.Err() != nil || !w.connectOrStop(ctx) {
+	if w.state == Failed || ctx.Err() != nil {
+		return w.fatal
+	}
+	if !w.connectOrStop(ctx) {
 		return w.fatal
 	}
 	w.ctx = ctx
@@ -414,7 +417,6 @@ func (w *Worker) Idle() time.Time {
 		w.producer.Send()
 	}
 	until := w.nextPunctuate
-
 	if w.dirty() {
 		until = pause.Earlier(until, commit)
 	}

@@ -238,7 +238,8 @@ func (t *loop) ring() {
 		t.reports.ring(signs)
 		t.heeds.Committed = false
 		t.heeds.Hurried = t.heeds.Hurried && !signs.Hurried
-		t.lateAt = pause.Earlier(t.lateAt, time.Now().Add(progress.LagInterval+t.allowance+reportsLateAfter))
+		due := time.Now().Add(progress.LagInterval + t.allowance + reportsLateAfter)
+		t.lateAt = pause.Earlier(t.lateAt, due)
 	}
 }
 

@@ -204,7 +204,8 @@ func (t *Tail) AsOf() time.Time {
 	oldest := time.Now()
 	for p, offset := range t.offsets {
 		end, at, _ := t.fetcher.Seen(client.Partition{Topic: t.topic, Partition: int32(p)})
-		oldest = pause.Earlier(oldest, t.fresh[p].Observe(progress.Partition{Committed: offset, End: end}, at))
+		reached := t.fresh[p].Observe(progress.Partition{Committed: offset, End: end}, at)
+		oldest = pause.Earlier(oldest, reached)
 	}
 	return pause.Later(oldest, t.opened)
 }
