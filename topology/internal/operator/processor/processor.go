@@ -22,9 +22,9 @@ type Context struct {
 	outputs     []any
 	outputNodes []int // parallel to outputs
 	// borrowed lists the types of the input values, if those may share memory with state that changes in place. See
-	// [graph.Graph.BorrowsValues]. sharing remembers whether each store's values can contain part of such a value.
+	// [graph.Graph.BorrowsValues]. copiers keeps each store's [stores.Copier] for such values, because creating one is slow.
 	borrowed []reflect.Type
-	sharing  map[Store]bool
+	copiers  map[Store]any
 	// now and headers are the timestamp and headers for forwarded records.
 	now     time.Time
 	headers []plan.Header
@@ -137,7 +137,7 @@ func WithSecondInput[C, K, A, B any](spec Processor[C, K, A], second run.Input[K
 func start[C any](i *run.Instance, n *graph.Node, spec *Parts[C], input *run.AnyInput) *processing[C] {
 	p := &processing[C]{Parts: *spec, node: n, in: run.NewInlet(i, n, input)}
 	p.context, p.c = spec.NewContext()
-	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys, sharing: map[Store]bool{}}
+	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys, copiers: map[Store]any{}}
 	for _, punctuation := range spec.Punctuations {
 		t := &tick[C]{Punctuation: punctuation, p: p}
 		if t.WallIdle != nil {

@@ -30,23 +30,16 @@ func tableOf[T any](c *Context, s Store, name string) (table T, err error) {
 
 // owned returns the value for store s to cache. It makes a copy if the value may contain part of a borrowed input.
 func owned[V any](c *Context, s Store, values run.Serde[V], value V) (V, error) {
-	if !c.mayPutBorrowed(s, reflect.TypeFor[V]()) {
+	if len(c.borrowed) == 0 {
 		return value, nil
 	}
-	return stores.Copier(values, true)(value)
-}
-
-// mayPutBorrowed reports whether the values of store s, which have the given type, can share memory with a borrowed input.
-func (c *Context) mayPutBorrowed(s Store, values reflect.Type) bool {
-	if len(c.borrowed) == 0 {
-		return false
-	}
-	shares, known := c.sharing[s]
+	copyOf, known := c.copiers[s].(func(V) (V, error))
 	if !known {
-		shares = slices.ContainsFunc(c.borrowed, func(input reflect.Type) bool { return stores.MayShare(input, values) })
-		c.sharing[s] = shares
+		mayShare := func(input reflect.Type) bool { return stores.MayShare(input, reflect.TypeFor[V]()) }
+		copyOf = stores.Copier(values, slices.ContainsFunc(c.borrowed, mayShare))
+		c.copiers[s] = copyOf
 	}
-	return shares
+	return copyOf(value)
 }
 
 // KeyValueStore implements topology.KeyValueStore.
