@@ -58,6 +58,15 @@ func SplitSessionKey(sessionKey []byte) (start, end int64, key []byte, ok bool) 
 	return start, end, sessionKey[SessionSpanSize:], true
 }
 
+// CutoffIn returns the time before which rows have expired according to an operator's clock row, or 0 for its other metadata
+// rows. The store deletes rows in steps, so it may still have some earlier ones. See EventClock in package stores.
+func CutoffIn(row []byte) int64 {
+	if len(row) != 3*TimestampSize {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(row[2*TimestampSize:]))
+}
+
 // ChangelogKey converts a store key to a changelog key, and appends it to dst. For window and session stores, it
 // moves the time to the end. Other keys are unchanged. If storeKey is too short, ok is false and dst is unchanged.
 func ChangelogKey(dst []byte, kind state.Kind, storeKey []byte) (changelogKey []byte, ok bool) {

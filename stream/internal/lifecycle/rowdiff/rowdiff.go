@@ -82,7 +82,7 @@ func (c Counts) String() string {
 type Sample struct {
 	table Table
 	rows  map[rowID]*row
-	// expired has the time up to which either store has dropped its windows, by partition.
+	// expired has the time up to which either store's windows have expired, by partition.
 	expired map[int32]int64
 	// The sample includes exactly the rows whose position is below limit. The limit only ever falls, so no included row
 	// has missed a record.
@@ -136,8 +136,10 @@ func (s *Sample) Add(side Side, partition int32, record *plan.Record) {
 		key, _ := statekey.StoreKey(nil, s.table.Kind, record.Key)
 		window, _, _ = statekey.SplitWindowKey(key)
 	}
-	if isClockRow := window < 0; isClockRow { // its timestamp says which windows have expired
-		s.expired[partition] = max(s.expired[partition], record.Timestamp)
+	if isClockRow := window < 0; isClockRow {
+		// The timestamp only says which rows were deleted. A session that expires as it closes isn't written anymore, so until
+		// its deletion, its row depends on when the task happened to commit.
+		s.expired[partition] = max(s.expired[partition], record.Timestamp, statekey.CutoffIn(record.Value))
 		return
 	}
 	id := rowID{partition, string(record.Key)}
