@@ -27,6 +27,25 @@ func TestKeysThatMeetNeedTheSameSerde(t *testing.T) {
 	}
 }
 
+// The results of a foreign-key join are partitioned by its own topic of responses.
+func TestResultsOfForeignJoinNeedTheSameSerde(t *testing.T) {
+	build := func(keys topology.Serde[string]) error {
+		top := topology.New()
+		customers := top.From(topology.NewTopic("customers", serde.JSON[string](), serde.String)).ToTable("customer-rows")
+		payments := top.From(topology.NewTopic("payments", keys, serde.String)).ToTable("payment-rows")
+		top.From(in).ToTable("orders").JoinForeign("joined", customers, strings.ToLower, keepFirst).Join(payments, keepFirst).To(out)
+		_, err := top.Build()
+		return err
+	}
+	if err := build(serde.String); err != nil {
+		t.Error(err)
+	}
+	const want = `its keys must match those of topic "payments"`
+	if err := build(serde.JSON[string]()); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
 // After re-keying without a repartition, a key's state would be split across tasks. A stateless processor can run
 // anywhere.
 func TestProcessorWithStateWorksByKey(t *testing.T) {
