@@ -200,7 +200,7 @@ func (s *snapshot) summarize() {
 	}
 	for i := range s.groups {
 		g := &s.groups[i]
-		g.App = g.App || plantopic.HasCheckpoint(s.committed[g.Name]) || s.topics[plan.ManifestTopicName(g.Name)] != nil
+		g.App = g.App || s.topics[plan.ManifestTopicName(g.Name)] != nil || plantopic.SalvageOffsets(s.committed[g.Name]).HasCheckpoint()
 		for p, o := range s.committed[g.Name] {
 			if end, ok := s.ends[p]; ok {
 				g.Topics = append(g.Topics, p.Topic)

@@ -153,12 +153,3 @@ func samePrograms(a, b *Program) bool {
 	y, _ := json.Marshal(b)
 	return string(x) == string(y)
 }
-
-// Members returns the number of processes that an app has.
-func Members(ctx context.Context, c *client.Client, app string) (int, error) {
-	group, err := plantopic.DescribeGroup(ctx, c, app)
-	if err != nil {
-		return 0, err
-	}
-	return len(group.Members), nil
-}

@@ -141,14 +141,14 @@ func (g *Guard) checkWriter(ctx context.Context, last Entry) error {
 	if last.App == "" || last.App == g.App {
 		return nil
 	}
-	members, err := Members(ctx, g.Client, last.App)
+	isRunning, err := plantopic.IsRunning(ctx, g.Client, last.App)
 	switch takesOver := last.App == g.Entity.FormerApp; {
-	case takesOver && members > 0:
+	case takesOver && isRunning:
 		return refusal(fmt.Sprintf("the app %q still runs the entity %s, and two apps would record different events with the same versions: "+
 			"stop it first (a process that was killed, or has a Config.InstanceID, counts until its session ends)", last.App, name))
 	case takesOver || (err != nil && !errors.Is(err, client.ErrNotAuthorized)):
 		return err
-	case members == 0 && err == nil: // if the entity's topics are gone, the previous owner can't resume anyway
+	case !isRunning && err == nil: // if the entity's topics are gone, the previous owner can't resume anyway
 		if topics, err := g.Client.Topics(ctx, entityinfo.Outcomes.Of(name)); err != nil || len(topics) == 0 {
 			return err
 		}

@@ -20,6 +20,12 @@ func Serving(group *client.GroupDescription) []client.GroupMember {
 	})
 }
 
+// IsRunning reports whether an app has any process, of whichever version.
+func IsRunning(ctx context.Context, c *client.Client, app string) (bool, error) {
+	group, err := DescribeGroup(ctx, c, app)
+	return err == nil && len(group.Members) > 0, err
+}
+
 // CountServing returns the number of an app's [Serving] members.
 func CountServing(ctx context.Context, c *client.Client, app string) (int, error) {
 	group, err := DescribeGroup(ctx, c, app)

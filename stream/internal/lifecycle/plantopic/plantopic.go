@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
@@ -200,7 +199,7 @@ func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 		return false, nil
 	}
 	committed, err := c.CommittedSoFar(ctx, group, nil)
-	if err != nil || HasCheckpoint(committed) {
+	if err != nil || SalvageOffsets(committed).HasCheckpoint() {
 		return err == nil, err
 	}
 	described, err := c.DescribeGroup(ctx, group)
@@ -229,15 +228,4 @@ func RefuseMove(ctx context.Context, c *client.Client, group string) error {
 		err = fmt.Errorf("group %q belongs to a stream app, whose state depends on its offsets: use `leat app reset %s` to reset both", group, group)
 	}
 	return err
-}
-
-// HasCheckpoint reports whether a stream app has committed some of the offsets. It decodes nothing, so it also
-// recognizes an app whose checkpoints are unreadable.
-func HasCheckpoint(committed map[client.Partition]client.Offset) bool {
-	for _, o := range committed {
-		if checkpoint.IsCheckpoint(o.Metadata) {
-			return true
-		}
-	}
-	return false
 }

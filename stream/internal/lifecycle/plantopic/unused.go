@@ -44,11 +44,11 @@ func abandonedCopies(ctx context.Context, c *client.Client, m *deploy.Manifest, 
 		if !isRebuilt || slices.Contains(known, topic) || m.Uses(topic) || slices.Contains(existing, plan.ManifestTopicName(group)) {
 			continue
 		}
-		copiers, err := DescribeGroup(ctx, c, group)
+		isBeingFilled, err := IsRunning(ctx, c, group)
 		if err != nil {
 			return nil, err
 		}
-		if len(copiers.Members) == 0 {
+		if !isBeingFilled {
 			copies = append(copies, topic)
 		}
 	}

@@ -255,12 +255,11 @@ func (r *rescale) warnOfSmallTopics(m *deploy.Manifest) {
 
 // prepareBesideApp is like prepare for an app that may be running. It returns [transition.ErrConflict] if another process
 // has committed an operation meanwhile, because the topics then needn't fit the manifest.
-func (r *rescale) prepareBesideApp(ctx context.Context, basis *offline.Basis) error {
-	group, err := plantopic.DescribeGroup(ctx, r.Client, r.App)
+func (r *rescale) prepareBesideApp(ctx context.Context, basis *offline.Basis) (err error) {
+	r.isRunning, err = plantopic.IsRunning(ctx, r.Client, r.App)
 	if err != nil {
 		return err
 	}
-	r.isRunning = len(group.Members) > 0
 	if r.isRunning && r.isFulfilled(basis) {
 		r.warnOfSmallTopics(basis.Manifest)
 		return nil

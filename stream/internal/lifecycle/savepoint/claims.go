@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 )
 
@@ -212,7 +213,7 @@ func (c *claims) accept(ctx context.Context) error {
 		c.add(claimed.name, claimed.kind, c.app.ID, claimed.whole)
 	}
 	for _, feed := range c.feeds {
-		if running, err := c.isRunning(ctx, c.app.ID); err != nil || running {
+		if running, err := plantopic.IsRunning(ctx, c.Client, c.app.ID); err != nil || running {
 			return err
 		}
 		// A user who may only read has to wait until an open transaction times out. See isOutdatedBy.

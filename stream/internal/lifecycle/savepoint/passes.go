@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // This file finds a consistent state of apps that may be running. The package comment explains how.
@@ -130,7 +131,7 @@ func (s *save) copyWhilePaused(ctx context.Context, advanced []string) (err erro
 
 // pauseApp pauses an app until end is called.
 func (s *save) pauseApp(ctx context.Context, id string) (p *offline.Pause, end func(), err error) {
-	if running, err := s.isRunning(ctx, id); err != nil {
+	if running, err := plantopic.IsRunning(ctx, s.Client, id); err != nil {
 		return nil, nil, err
 	} else if !running {
 		return nil, nil, fmt.Errorf("%w: it has changed, although it has no process", offline.ErrPauseLost)

@@ -252,11 +252,6 @@ func (s *save) noteLoss(app string, loss error) {
 	}
 }
 
-func (s *save) isRunning(ctx context.Context, app string) (bool, error) {
-	group, err := plantopic.DescribeGroup(ctx, s.Client, app)
-	return err == nil && len(group.Members) > 0, err
-}
-
 // add adds one of s.found to the savepoint. If whole is set, all of its records are saved, not just the unread
 // ones.
 func (s *save) add(name string, k kind, app string, whole bool) {
