@@ -35,8 +35,7 @@ func (a *App) proposeRescale(ctx context.Context, p *process) (*rescale.Candidat
 	p.atEnd(c.Close)
 	for {
 		candidate, err := rescale.Propose(ctx, rescale.Config{
-			App: a.cfg.AppID, Plan: a.plan, Client: c, Log: a.monitor.Log, Partitions: a.cfg.Rescale,
-			ExactlyOnce: a.cfg.Guarantee == ExactlyOnce, AcceptLostRecords: a.cfg.AcceptLostRecords, Codec: a.cfg.codec(), Now: time.Now,
+			App: a.asTarget(c), Plan: a.plan, Partitions: a.cfg.Rescale, AcceptLostRecords: a.cfg.AcceptLostRecords, Now: time.Now,
 			SessionTimeout: a.cfg.SessionTimeout, TransactionTimeout: a.cfg.TransactionTimeout,
 		})
 		if !errors.Is(err, transition.ErrConflict) {

@@ -34,7 +34,7 @@ func (a *App) finishBeforeStart(ctx context.Context, c *client.Client) error {
 // finishOperation returns once the app has no committed operation with work left. It waits while somebody else is doing
 // that work, and otherwise does it. If it can't, the error names the command to run.
 func (a *App) finishOperation(ctx context.Context, c *client.Client) error {
-	app := offline.App{ID: a.cfg.AppID, Client: c, Log: a.monitor.Log, Writer: offline.WriterConfig{Codec: a.cfg.codec()}}
+	app := a.asTarget(c)
 	app.Log.Info().Msg("a change to the app has work left, which this process will do unless another one is doing it")
 	for {
 		basis, err := app.AwaitOwner(ctx, cmp.Or(a.cfg.tuning().OwnerTimeout, offline.OwnerTimeout))
@@ -45,6 +45,12 @@ func (a *App) finishOperation(ctx context.Context, c *client.Client) error {
 			return err
 		}
 	}
+}
+
+// asTarget returns the app in the form that an operation works on.
+func (a *App) asTarget(c *client.Client) offline.App {
+	writer := offline.WriterConfig{Codec: a.cfg.codec()}
+	return offline.App{ID: a.cfg.AppID, Client: c, Log: a.monitor.Log, Writer: writer, AtLeastOnce: a.cfg.Guarantee == AtLeastOnce}
 }
 
 func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offline.Basis) error {
@@ -60,10 +66,7 @@ func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offli
 		}
 		return op.Finish(ctx, offline.CleanUp)
 	case transition.Rescale:
-		return rescale.Resume(ctx, rescale.Config{
-			App: app.ID, Plan: a.plan, Client: app.Client, Log: app.Log, Codec: a.cfg.codec(), Now: time.Now,
-			SenderDelay: rescale.SenderDelay,
-		}, basis)
+		return rescale.Resume(ctx, rescale.Config{App: app, Plan: a.plan, Now: time.Now, SenderDelay: rescale.SenderDelay}, basis)
 	}
 	return basis.Unfinished.Refusal()
 }

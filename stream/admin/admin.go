@@ -78,7 +78,9 @@ func inScope[R any](ctx context.Context, cfg stream.Config, named scope.Named, w
 	if err != nil {
 		return nil, err
 	}
-	report, err := run(ctx, offline.App{ID: cfg.AppID, Client: c, Log: cfg.Logger})
+	report, err := run(ctx, offline.App{
+		ID: cfg.AppID, Client: c, Log: cfg.Logger, Writer: offline.WriterConfig{Codec: codec(cfg)}, AtLeastOnce: cfg.Guarantee == stream.AtLeastOnce,
+	})
 	if err != nil {
 		return nil, fmt.Errorf("stream: %s: %w", what, err)
 	}

@@ -59,12 +59,11 @@ func Rescale(ctx context.Context, p *topology.Plan, cfg stream.Config, options R
 	}
 	what := fmt.Sprintf("rescale app %q to %d partitions", cfg.AppID, options.Partitions)
 	return inScope(ctx, cfg, namedBy(cfg, p, scope.GrowInputs), what, func(ctx context.Context, app offline.App) (*RescaleReport, error) {
-		report, err := rescale.Run(ctx, rescale.Config{
-			App: app.ID, Plan: plan.Open(p).For(app.ID), Client: app.Client, Log: app.Log.With().Str("app", app.ID).Logger(),
-			Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
-			ExactlyOnce: cfg.Guarantee == stream.ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, Codec: codec(cfg), Now: time.Now,
-			SenderDelay: rescale.SenderDelay,
+		app.Log = app.Log.With().Str("app", app.ID).Logger()
+		topics, warnings, err := rescale.Run(ctx, rescale.Config{
+			App: app, Plan: plan.Open(p).For(app.ID), Partitions: options.Partitions, AddToInputs: options.AddToInputs, DryRun: options.DryRun,
+			AcceptLostRecords: cfg.AcceptLostRecords, Now: time.Now, SenderDelay: rescale.SenderDelay,
 		})
-		return new(RescaleReport(report)), err
+		return &RescaleReport{Topics: topics, Warnings: warnings}, err
 	})
 }

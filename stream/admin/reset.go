@@ -62,7 +62,6 @@ type ResetOptions struct {
 func Reset(ctx context.Context, cfg stream.Config, options ResetOptions) (*ResetReport, error) {
 	named := namedBy(cfg, options.Plan, nil)
 	return inScope(ctx, cfg, named, fmt.Sprintf("reset app %q", cfg.AppID), func(ctx context.Context, app offline.App) (*ResetReport, error) {
-		app.AtLeastOnce = cfg.Guarantee == stream.AtLeastOnce
 		report, err := reset.Run(ctx, reset.Config{
 			App: app, Next: named.Program, Time: options.Time, Offset: options.Offset, DryRun: options.DryRun,
 			AcceptLostRecords: cfg.AcceptLostRecords, AcceptDuplicatesIn: cfg.AcceptDuplicatesIn,

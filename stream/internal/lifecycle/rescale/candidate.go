@@ -43,7 +43,7 @@ type Candidate struct {
 // [transition.ErrConflict] if another change to the app is being committed or finished.
 func Propose(ctx context.Context, cfg Config) (*Candidate, error) {
 	r := &rescale{Config: cfg}
-	basis, err := r.target().Read(ctx)
+	basis, err := r.App.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func Propose(ctx context.Context, cfg Config) (*Candidate, error) {
 	if err := r.checkCopyable(); err != nil {
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
-	if err := errors.Join(r.checkPermission(ctx), r.target().CheckTransactions(ctx), plantopic.CheckRelease(ctx, r.Client, r.App)); err != nil {
+	if err := errors.Join(r.checkPermission(ctx), r.App.CheckTransactions(ctx), plantopic.CheckRelease(ctx, r.Client, r.ID)); err != nil {
 		return nil, fmt.Errorf("nothing was changed: %w", err)
 	}
 	id, err := r.copyID(ctx)
@@ -114,7 +114,7 @@ func (r *rescale) checkCopyable() error {
 
 // hasRecordedStructure reports whether the program could run beside the app's current processes.
 func (r *rescale) hasRecordedStructure() bool {
-	return deploy.NewManifest(r.Plan, r.App, r.ranWith()).Structure() == r.manifest.Structure()
+	return deploy.NewManifest(r.Plan, r.ID, r.ranWith()).Structure() == r.manifest.Structure()
 }
 
 // changelogs returns the changelogs that are split.
@@ -146,11 +146,11 @@ func (r *rescale) copyID(ctx context.Context) (string, error) {
 }
 
 // group returns the consumer group in which the candidates share the copying.
-func (c *Candidate) group() string { return plan.RebuildApp(c.proposal.App, c.id) }
+func (c *Candidate) group() string { return plan.RebuildApp(c.proposal.ID, c.id) }
 
 // copyOf returns the topic to which a store's changelog is copied.
 func (c *Candidate) copyOf(s *store) string {
-	return plan.ChangelogTopic(c.proposal.App, state.Spec{Name: c.proposal.rowsOf(s).store, Rebuild: c.id})
+	return plan.ChangelogTopic(c.proposal.ID, state.Spec{Name: c.proposal.rowsOf(s).store, Rebuild: c.id})
 }
 
 // Manifest returns the manifest that the rescale would commit if the app stayed as [Propose] has found it.
@@ -185,7 +185,7 @@ func (c *Candidate) PlacesToEmpty() []deploy.Place {
 // review repeats the proposal for the app as it is now. It returns a [report.PlanError] if the copies no longer suit it.
 func (c *Candidate) review(ctx context.Context, isRunning bool) (*rescale, error) {
 	r := &rescale{Config: c.proposal.Config, isRunning: isRunning}
-	basis, err := r.target().Read(ctx)
+	basis, err := r.App.Read(ctx)
 	if err != nil {
 		return nil, err
 	}

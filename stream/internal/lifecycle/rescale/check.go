@@ -24,7 +24,7 @@ type refusal struct{ what, do string }
 func (r refusal) Error() string { return r.what + ": " + r.do }
 
 func (r *rescale) resetAdvice() string {
-	return fmt.Sprintf("start the app over with `leat app reset %s`", r.App)
+	return fmt.Sprintf("start the app over with `leat app reset %s`", r.ID)
 }
 
 // runFirst completes advice that requires running the app. If the app can't run, it prepends the step that will make
@@ -104,7 +104,7 @@ func (r *rescale) checkInFlight(ctx context.Context, committed plantopic.Offsets
 
 // committed returns the offsets of the app. Unless the app is running, it waits for the last transactions of its processes.
 func (r *rescale) committed(ctx context.Context) (plantopic.Offsets, error) {
-	committed, err := plantopic.FetchOffsets(ctx, r.Client, r.App, !r.isRunning)
+	committed, err := plantopic.FetchOffsets(ctx, r.Client, r.ID, !r.isRunning)
 	if err == nil && !committed.HasCheckpoint() {
 		err = fmt.Errorf("the cluster has no committed offsets to match the app's state: %s", r.resetAdvice())
 	}
@@ -114,14 +114,14 @@ func (r *rescale) committed(ctx context.Context) (plantopic.Offsets, error) {
 // reader returns the sub-topology that reads a topic.
 func (r *rescale) reader(topic string) *plan.SubTopology {
 	return &r.Plan.SubTopologies[slices.IndexFunc(r.Plan.SubTopologies, func(sub plan.SubTopology) bool {
-		return slices.ContainsFunc(sub.Sources, func(s plan.Source) bool { return s.FullName(r.App) == topic })
+		return slices.ContainsFunc(sub.Sources, func(s plan.Source) bool { return s.FullName(r.ID) == topic })
 	})]
 }
 
 // planned returns the plan's description of a source.
 func (r *rescale) planned(s *source) *plan.Source {
 	sources := r.reader(s.Topic).Sources
-	return &sources[slices.IndexFunc(sources, func(source plan.Source) bool { return source.FullName(r.App) == s.Topic })]
+	return &sources[slices.IndexFunc(sources, func(source plan.Source) bool { return source.FullName(r.ID) == s.Topic })]
 }
 
 func (r *rescale) checkPermission(ctx context.Context) error {
@@ -158,7 +158,7 @@ func (r *rescale) checkUnread(ctx context.Context, s *source, committed plantopi
 		return err
 	}
 	if feed := r.Plan.FeedOf(s.Topic); feed != nil && !r.isRunning {
-		if err := offline.AbortFeed(ctx, r.Client, r.App, feed.Name); err != nil {
+		if err := offline.AbortFeed(ctx, r.Client, r.ID, feed.Name); err != nil {
 			return err
 		}
 	}
@@ -263,7 +263,7 @@ func (r *rescale) checkDeadLetters(ctx context.Context, split []*source) error {
 		if len(sub.Stores) == 0 {
 			continue
 		}
-		sources, redriven = append(sources, s.Topic), append(redriven, deploy.Place{Topic: plan.RedriveTopic(r.App, s.Topic)})
+		sources, redriven = append(sources, s.Topic), append(redriven, deploy.Place{Topic: plan.RedriveTopic(r.ID, s.Topic)})
 		for _, sink := range sub.Sinks {
 			if sink.DeadLetter && !slices.Contains(letters, sink.Name) {
 				letters = append(letters, sink.Name)
@@ -274,7 +274,7 @@ func (r *rescale) checkDeadLetters(ctx context.Context, split []*source) error {
 		return nil
 	}
 	for _, topic := range letters {
-		_, err := redrive.Run(ctx, r.Client, redrive.Options{App: r.App, Topic: topic, DryRun: true, Each: func(_ int32, letter *plan.Record, incomplete bool) error {
+		_, err := redrive.Run(ctx, r.Client, redrive.Options{App: r.ID, Topic: topic, DryRun: true, Each: func(_ int32, letter *plan.Record, incomplete bool) error {
 			_, about := plan.SplitDeadLetter(letter.Headers)
 			if source, _, _ := plan.RouteOf(about); incomplete || !slices.Contains(sources, source) {
 				return nil
@@ -288,7 +288,7 @@ func (r *rescale) checkDeadLetters(ctx context.Context, split []*source) error {
 			return err
 		}
 	}
-	waiting, err := plantopic.Waiting(ctx, r.Client, r.App, redriven)
+	waiting, err := plantopic.Waiting(ctx, r.Client, r.ID, redriven)
 	if len(waiting) > 0 {
 		return refusal{fmt.Sprintf("redriven dead letters wait in %s", waiting[0]), r.runFirst("run the app until it has processed them")}
 	}

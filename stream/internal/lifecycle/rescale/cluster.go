@@ -5,7 +5,6 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 )
 
 // ends returns the ends of a topic's first partitions. They include the records of open transactions.
@@ -26,10 +25,4 @@ func (r *rescale) eachRecord(ctx context.Context, p client.Partition, from, to i
 		}
 		return r.out.Commit(ctx)
 	})
-}
-
-// target returns the app that is rescaled.
-func (c Config) target() offline.App {
-	writer := offline.WriterConfig{Codec: c.Codec, TransactionBytes: c.TransactionBytes, Failpoint: c.Failpoint}
-	return offline.App{ID: c.App, Client: c.Client, Log: c.Log, Writer: writer, AtLeastOnce: !c.ExactlyOnce}
 }

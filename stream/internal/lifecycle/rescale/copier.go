@@ -102,7 +102,7 @@ func (c *Candidate) copyTopicIDs(ctx context.Context) (map[string]string, error)
 // unusable returns the error for a copy that has to start over.
 func (c *Candidate) unusable(why string) error {
 	return fmt.Errorf("the copy of the state is unusable, because %s: stop the processes that are rescaling the app, "+
-		"delete the copy with `leat app prune %s`, and start them again", why, c.proposal.App)
+		"delete the copy with `leat app prune %s`, and start them again", why, c.proposal.ID)
 }
 
 // Copy does this process's share of the copying until ctx ends. The new changelogs must exist. Copy always returns an error.
@@ -204,7 +204,7 @@ func (cp *copier) keepCopying(ctx context.Context, share []client.Partition) err
 func (cp *copier) copyShare(ctx context.Context, share []client.Partition) (err error) {
 	r := cp.proposal
 	cp.out, err = offline.NewWriter(ctx, r.Client, offline.WriterConfig{
-		Codec: r.Codec, TransactionalID: cp.transactionalID, TransactionTimeout: r.TransactionTimeout,
+		Codec: r.Writer.Codec, TransactionalID: cp.transactionalID, TransactionTimeout: r.TransactionTimeout,
 	})
 	if err != nil {
 		return err

@@ -67,7 +67,7 @@ func (r *rescale) surveyEntity(e *entityinfo.Entity, n sizes) error {
 	sub := r.reader(commands)
 	for _, spec := range sub.Stores {
 		if spec.Kind != state.Events {
-			r.work.Stores = append(r.work.Stores, &store{Topic: plan.ChangelogTopic(r.App, spec), From: from})
+			r.work.Stores = append(r.work.Stores, &store{Topic: plan.ChangelogTopic(r.ID, spec), From: from})
 		}
 	}
 	r.work.Sources = append(r.work.Sources, &source{Topic: commands, From: from})
@@ -84,7 +84,7 @@ func (r *rescale) checkEntities(ctx context.Context) error {
 			return err
 		case last.Importing:
 			return fmt.Errorf("an import into entity %s is running or was interrupted: complete it first", e.Name)
-		case last.App != r.App:
+		case last.App != r.ID:
 			return fmt.Errorf("this app wasn't the last to run entity %s: start the app once without --rescale", e.Name)
 		}
 	}

@@ -44,7 +44,7 @@ func (r *rescale) parentCommits(ctx context.Context, s *source) (commits []check
 		return nil, err
 	}
 	parents := client.PartitionRange(s.Topic, 0, s.From)
-	begins, err := plantopic.BeginsAt(ctx, r.Client, r.App, slices.DeleteFunc(slices.Clone(parents), func(p client.Partition) bool {
+	begins, err := plantopic.BeginsAt(ctx, r.Client, r.ID, slices.DeleteFunc(slices.Clone(parents), func(p client.Partition) bool {
 		_, known := committed[p]
 		return known
 	}))
@@ -58,8 +58,8 @@ func (r *rescale) parentCommits(ctx context.Context, s *source) (commits []check
 		}
 		var siblings []checkpoint.Checkpoint
 		for _, other := range r.reader(s.Topic).Sources {
-			name := other.FullName(r.App)
-			for _, topic := range []string{name, plan.RedriveTopic(r.App, name)} {
+			name := other.FullName(r.ID)
+			for _, topic := range []string{name, plan.RedriveTopic(r.ID, name)} {
 				siblings = append(siblings, committed.Checkpoint(client.Partition{Topic: topic, Partition: p.Partition}))
 			}
 		}

@@ -21,7 +21,7 @@ func (r *rescale) usesOtherPartitioner(ctx context.Context, s plan.Source, parti
 	if s.Partitioner != record.KafkaHash {
 		return true, nil
 	}
-	all := client.PartitionRange(s.FullName(r.App), 0, partitions)
+	all := client.PartitionRange(s.FullName(r.ID), 0, partitions)
 	starts, ends, err := r.Client.Bounds(ctx, all, true)
 	if err != nil {
 		return false, err

@@ -8,11 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -23,25 +21,17 @@ import (
 
 // Config describes a rescale.
 type Config struct {
-	App    string
-	Plan   *plan.Physical
-	Client *client.Client
-	Log    zerolog.Logger
+	// App is the app to rescale. If its writer has a Failpoint, that is also called after saving the progress.
+	offline.App
+	Plan *plan.Physical
 	// Partitions is the new partition count. AddToInputs allows adding partitions to input topics. DryRun only runs the
 	// checks.
 	Partitions          int32
 	AddToInputs, DryRun bool
-	// These come from stream.Config.
-	ExactlyOnce, AcceptLostRecords bool
-	Codec                          record.Codec
-	Now                            func() time.Time
+	AcceptLostRecords   bool
+	Now                 func() time.Time
 	// SessionTimeout and TransactionTimeout are those of a [Candidate]'s process.
 	SessionTimeout, TransactionTimeout time.Duration
-	// Failpoint is called before and after each transaction, and after saving the progress, unless it is nil.
-	// Its error interrupts the rescale.
-	Failpoint func() error
-	// TransactionBytes is roughly how many bytes of input to copy per transaction. The default is 16 MiB.
-	TransactionBytes int
 	// SenderDelay is how long the senders of commands may need to notice added partitions.
 	SenderDelay time.Duration
 }
@@ -49,12 +39,6 @@ type Config struct {
 // SenderDelay is the [Config.SenderDelay] outside of tests. It covers a client, which looks for new partitions every two seconds,
 // and an app, which does so every five.
 const SenderDelay = 8 * time.Second
-
-// Report lists the rescaled topics and any warnings. See admin.RescaleReport.
-type Report struct {
-	Topics   []string `json:"topics"`
-	Warnings []string `json:"warnings,omitempty"`
-}
 
 // work holds a rescale's plan and progress. It is stored as [plantopic.Work.Detail].
 type work struct {
@@ -121,10 +105,11 @@ type rescale struct {
 }
 
 // Run rescales a stopped app in place, or completes a rescale that was interrupted. If there is nothing to do, the app may be running.
-func Run(ctx context.Context, cfg Config) (Report, error) {
+// The results are those of admin.RescaleReport.
+func Run(ctx context.Context, cfg Config) (rescaled, warnings []string, err error) {
 	r := &rescale{Config: cfg}
-	err := r.run(ctx)
-	return Report{Topics: r.topics(), Warnings: r.warnings}, err
+	err = r.run(ctx)
+	return r.topics(), r.warnings, err
 }
 
 // Resume takes over an app's unfinished rescale, and finishes it. cfg.Partitions can be 0.
@@ -163,7 +148,7 @@ func (r *rescale) resume(ctx context.Context, basis *offline.Basis) error {
 
 // fitsPlan reports whether stored work splits only the plan's topics, as a survey would. The app's user may have edited it.
 func (r *rescale) fitsPlan() bool {
-	read, _, changelogs := r.Plan.Topics(r.App)
+	read, _, changelogs := r.Plan.Topics(r.ID)
 	splitsEvenly := func(from int32) bool { return from > 0 && from <= r.work.To && r.work.To%from == 0 }
 	isForeignSource := func(s *source) bool { return s == nil || !slices.Contains(read, s.Topic) || !splitsEvenly(s.From) }
 	isForeignStore := func(s *store) bool { return s == nil || !slices.Contains(changelogs, s.Topic) || !splitsEvenly(s.From) }
@@ -171,13 +156,13 @@ func (r *rescale) fitsPlan() bool {
 }
 
 func (r *rescale) run(ctx context.Context) error {
-	basis, err := r.target().Read(ctx)
+	basis, err := r.App.Read(ctx)
 	if err != nil {
 		return err
 	}
 	if basis.Unfinished.Kind == transition.Rescale && !basis.Copied {
 		// The app's processes finish the work themselves. Taking it away from them would prolong their pause.
-		if err := offline.CheckStopped(ctx, r.Client, r.App); err != nil {
+		if err := offline.CheckStopped(ctx, r.Client, r.ID); err != nil {
 			return err
 		}
 		return r.resume(ctx, basis)
@@ -190,7 +175,7 @@ func (r *rescale) run(ctx context.Context) error {
 		return err
 	}
 	// There is work to do, so the app must be stopped. It may have been running until now, so prepare again.
-	if basis, err = r.target().ReadStopped(ctx); err != nil {
+	if basis, err = r.App.ReadStopped(ctx); err != nil {
 		return err
 	}
 	r.isRunning = false
@@ -256,7 +241,7 @@ func (r *rescale) warnOfSmallTopics(m *deploy.Manifest) {
 // prepareBesideApp is like prepare for an app that may be running. It returns [transition.ErrConflict] if another process
 // has committed an operation meanwhile, because the topics then needn't fit the manifest.
 func (r *rescale) prepareBesideApp(ctx context.Context, basis *offline.Basis) (err error) {
-	r.isRunning, err = plantopic.IsRunning(ctx, r.Client, r.App)
+	r.isRunning, err = plantopic.IsRunning(ctx, r.Client, r.ID)
 	if err != nil {
 		return err
 	}
@@ -265,7 +250,7 @@ func (r *rescale) prepareBesideApp(ctx context.Context, basis *offline.Basis) (e
 		return nil
 	}
 	refused := r.prepare(ctx, basis)
-	now, err := r.target().Read(ctx)
+	now, err := r.App.Read(ctx)
 	if err == nil && now.Record.Generation != basis.Record.Generation {
 		return transition.ErrConflict
 	}
@@ -318,8 +303,8 @@ func (r *rescale) runSteps(ctx context.Context, op *offline.Operation) error {
 			r.work.Done++
 			err = op.SaveProgress(ctx, r.work)
 		}
-		if err == nil && r.Failpoint != nil {
-			err = r.Failpoint()
+		if err == nil && r.Writer.Failpoint != nil {
+			err = r.Writer.Failpoint()
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.what, err)
@@ -356,7 +341,7 @@ func (r *rescale) commitOffsets(ctx context.Context) error {
 			offsets[client.Partition{Topic: s.Topic, Partition: int32(p)}] = o
 		}
 	}
-	return r.out.CommitOffsets(ctx, r.App, offsets)
+	return r.out.CommitOffsets(ctx, r.ID, offsets)
 }
 
 // commit commits the work, along with a manifest that has the new partition counts.

@@ -23,7 +23,7 @@ type rows struct {
 func (r *rescale) rowsOf(s *store) *rows {
 	for i := range r.Plan.SubTopologies {
 		for _, spec := range r.Plan.SubTopologies[i].Stores {
-			if plan.ChangelogTopic(r.App, spec) == s.Topic {
+			if plan.ChangelogTopic(r.ID, spec) == s.Topic {
 				return &rows{store: spec.Name, kind: spec.Kind, routing: r.Plan.SubTopologies[i].RoutingOf(spec), key: []byte{}}
 			}
 		}

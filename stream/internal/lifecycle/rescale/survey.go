@@ -30,7 +30,7 @@ func (r *rescale) ranWith() map[string]int32 {
 // checkPlan returns an error unless the program has the same stores and topics as the one that ran last. The rescale
 // relies on the program to tell which key owns each stored row.
 func (r *rescale) checkPlan() error {
-	for _, d := range deploy.Compare(r.manifest, deploy.NewManifest(r.Plan, r.App, r.ranWith())) {
+	for _, d := range deploy.Compare(r.manifest, deploy.NewManifest(r.Plan, r.ID, r.ranWith())) {
 		if d.Class != deploy.Safe {
 			return fmt.Errorf("the topology is not the one that ran last (operator %q: %s): rescale with the previous program, and deploy this one afterwards",
 				d.Operator, d.What)
@@ -41,7 +41,7 @@ func (r *rescale) checkPlan() error {
 
 // survey fills in r.work, or returns every reason to refuse the rescale.
 func (r *rescale) survey(ctx context.Context) error {
-	read, _, changelogs := r.Plan.Topics(r.App)
+	read, _, changelogs := r.Plan.Topics(r.ID)
 	topics, err := r.Client.Topics(ctx, slices.Compact(slices.Sorted(slices.Values(slices.Concat(read, changelogs))))...)
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func (r *rescale) survey(ctx context.Context) error {
 			continue
 		}
 		sources := slices.DeleteFunc(slices.Clone(sub.Sources), func(s plan.Source) bool { return s.Redrive })
-		if slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.App)] == 0 || n.now[s.FullName(r.App)] == 0 }) {
+		if slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.ID)] == 0 || n.now[s.FullName(r.ID)] == 0 }) {
 			r.warn("operator %q is new, or its topics are missing, so it is left out", sources[0].Operator)
 		} else if worksByKey(sub) {
 			refusals = append(refusals, r.surveyTogether(ctx, sub, sources, n))
@@ -83,9 +83,9 @@ func (r *rescale) warn(format string, arguments ...any) {
 
 // surveyTogether adds a set of co-partitioned sources to the work, along with their sub-topology's stores.
 func (r *rescale) surveyTogether(ctx context.Context, sub *plan.SubTopology, sources []plan.Source, n sizes) error {
-	to, from := r.Partitions, n.ran[sources[0].FullName(r.App)]
-	grown := slices.ContainsFunc(sources, func(s plan.Source) bool { return n.now[s.FullName(r.App)] != n.ran[s.FullName(r.App)] })
-	if !grown && !slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.App)] != to }) {
+	to, from := r.Partitions, n.ran[sources[0].FullName(r.ID)]
+	grown := slices.ContainsFunc(sources, func(s plan.Source) bool { return n.now[s.FullName(r.ID)] != n.ran[s.FullName(r.ID)] })
+	if !grown && !slices.ContainsFunc(sources, func(s plan.Source) bool { return n.ran[s.FullName(r.ID)] != to }) {
 		return nil
 	}
 	for _, s := range sources {
@@ -99,7 +99,7 @@ func (r *rescale) surveyTogether(ctx context.Context, sub *plan.SubTopology, sou
 		}
 		switch {
 		case why != "" && !grown:
-			r.warn("the tasks that read topic %s are not rescaled, because %s", sources[0].FullName(r.App), why)
+			r.warn("the tasks that read topic %s are not rescaled, because %s", sources[0].FullName(r.ID), why)
 			return nil
 		case why != "":
 			return errors.New(why)
@@ -108,10 +108,10 @@ func (r *rescale) surveyTogether(ctx context.Context, sub *plan.SubTopology, sou
 	refusals := []error{immovableIn(sub)}
 	for _, s := range sources {
 		refusals = append(refusals, r.checkSource(s, from, n))
-		r.work.Sources = append(r.work.Sources, &source{Topic: s.FullName(r.App), From: from})
+		r.work.Sources = append(r.work.Sources, &source{Topic: s.FullName(r.ID), From: from})
 	}
 	for _, spec := range sub.Stores {
-		topic := plan.ChangelogTopic(r.App, spec)
+		topic := plan.ChangelogTopic(r.ID, spec)
 		if !sub.RoutingOf(spec).Refuses() && n.now[topic] != from {
 			refusals = append(refusals, r.mismatchedTopic(topic, from))
 		}
@@ -128,7 +128,7 @@ func (r *rescale) obstacleToSplit(ctx context.Context, sub *plan.SubTopology, so
 	}
 	var split []*source
 	for _, s := range sources {
-		topic := s.FullName(r.App)
+		topic := s.FullName(r.ID)
 		if misplaced, err := r.usesOtherPartitioner(ctx, s, n.now[topic]); err != nil || misplaced {
 			return otherPartitioner(topic).Error(), err
 		}
@@ -157,7 +157,7 @@ func immovableIn(sub *plan.SubTopology) error {
 
 // keeps explains why a source must keep its current partition count, or returns "".
 func (r *rescale) keeps(s plan.Source, n sizes) string {
-	switch name, to := s.FullName(r.App), r.Partitions; {
+	switch name, to := s.FullName(r.ID), r.Partitions; {
 	case n.now[name] > to:
 		return fmt.Sprintf("topic %s already has %d partitions, and their number cannot shrink: rescale to at least as many", name, n.now[name])
 	case s.Internal && s.Partitions != 0 && s.Partitions != to:
@@ -173,7 +173,7 @@ func (r *rescale) keeps(s plan.Source, n sizes) string {
 // checkSource returns an error if a source can't be split along with its co-partitioned sources. from is their
 // previous partition count.
 func (r *rescale) checkSource(s plan.Source, from int32, n sizes) error {
-	switch name, to := s.FullName(r.App), r.Partitions; {
+	switch name, to := s.FullName(r.ID), r.Partitions; {
 	case n.ran[name] != from, s.Internal && n.now[name] != from:
 		return r.mismatchedTopic(name, from)
 	case to%from != 0 && !s.Internal && n.now[name] == to:
@@ -222,7 +222,7 @@ func (r *rescale) nextEvenSplit(from int32) int32 {
 func (r *rescale) surveySingly(ctx context.Context, sub *plan.SubTopology, sources []plan.Source, n sizes) error {
 	var refusals []error
 	for _, s := range sources {
-		name := s.FullName(r.App)
+		name := s.FullName(r.ID)
 		if s.Internal {
 			n.ran[name] = n.now[name] // these tasks pick up added partitions without a rescale
 			refusals = append(refusals, r.surveyTogether(ctx, sub, []plan.Source{s}, n))
@@ -244,7 +244,7 @@ func (r *rescale) surveyInput(ctx context.Context, s plan.Source, n sizes) error
 	if s.ReadsEvents() { // these tasks divide their unread events when they start, see checkpoint.Lineage
 		return nil
 	}
-	committed, err := plantopic.ReadOffsets(ctx, r.Client, r.App)
+	committed, err := plantopic.ReadOffsets(ctx, r.Client, r.ID)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/topology"
@@ -259,10 +260,12 @@ func (r *rescaleRig) rescale(partitions int32) *admin.RescaleReport {
 
 // rescaleWith is a rescale with a failpoint, whose transactions have only a few records.
 func (r *rescaleRig) rescaleWith(failpoint func() error) error {
-	_, err := rescale.Run(r.Context(), rescale.Config{
-		App: r.config.AppID, Plan: plan.Open(r.plan), Client: r.client, Partitions: after, Now: func() time.Time { return time.Now().Add(r.later) },
-		ExactlyOnce: r.config.Guarantee == stream.ExactlyOnce,
-		Failpoint:   failpoint, TransactionBytes: 3000,
+	app := offline.App{
+		ID: r.config.AppID, Client: r.client, AtLeastOnce: r.config.Guarantee == stream.AtLeastOnce,
+		Writer: offline.WriterConfig{Failpoint: failpoint, TransactionBytes: 3000},
+	}
+	_, _, err := rescale.Run(r.Context(), rescale.Config{
+		App: app, Plan: plan.Open(r.plan), Partitions: after, Now: func() time.Time { return time.Now().Add(r.later) },
 	})
 	return err
 }
