@@ -23,12 +23,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/entity/follow"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
@@ -43,10 +43,8 @@ func connect(cfg stream.Config) (*client.Client, error) {
 	if _, known := record.ParseCodec(cfg.Compression); !known && cfg.Compression != "" {
 		return nil, fmt.Errorf("stream: Config.Compression is %q: use none, gzip, snappy, lz4 or zstd", cfg.Compression)
 	}
-	return client.New(client.Config{
-		Bootstrap: cfg.Bootstrap, Dialer: cfg.Dialer, TLS: cfg.TLS, SASL: cfg.SASL,
-		ClientID: cfg.AppID, Logger: cfg.Logger.With().Str("app", cfg.AppID).Logger(), RetryTimeout: cmp.Or(cfg.StartTimeout, time.Minute),
-	})
+	cfg.Logger = cfg.Logger.With().Str("app", cfg.AppID).Logger()
+	return follow.Connect(cfg, cfg.AppID)
 }
 
 // codec returns the compression codec. connect must already have validated cfg.

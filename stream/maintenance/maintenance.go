@@ -118,8 +118,9 @@ func ExitStatus(err error) int {
 	return 1
 }
 
-// job holds what every command needs: the app, and the user's terminal.
+// job holds what every command needs: the flags, the app, and the user's terminal.
 type job struct {
+	flags  *Flags
 	built  *topology.Plan
 	plan   *plan.Physical
 	config *stream.Config
@@ -127,16 +128,12 @@ type job struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	log            zerolog.Logger
-	tempDir        string
-	ownsCluster    bool
-	skipsQuestions bool
 }
 
 func (f *Flags) newJob(p *topology.Plan, cfg *stream.Config) *job {
 	j := &job{
-		built: p, plan: plan.Open(p).For(cfg.AppID), config: cfg,
+		flags: f, built: p, plan: plan.Open(p).For(cfg.AppID), config: cfg,
 		stdin: cmp.Or[io.Reader](f.Stdin, os.Stdin), stdout: cmp.Or[io.Writer](f.Stdout, os.Stdout), stderr: cmp.Or[io.Writer](f.Stderr, os.Stderr),
-		tempDir: f.TempDir, ownsCluster: f.OwnsCluster, skipsQuestions: f.yes,
 	}
 	if f.Logger != nil {
 		j.log = *f.Logger
@@ -172,7 +169,7 @@ func (j *job) warn(warnings []string) {
 // terminal.
 func (j *job) confirm(ctx context.Context, warnings []string, question string) bool {
 	j.warn(warnings)
-	if len(warnings) == 0 || j.skipsQuestions || !terminal.Is(j.stdin) {
+	if len(warnings) == 0 || j.flags.yes || !terminal.Is(j.stdin) {
 		return true
 	}
 	return terminal.Confirm(ctx, j.stdin, j.stderr, question)

@@ -100,7 +100,7 @@ func (j *job) replay(ctx context.Context, o replayOptions) error {
 		physical = physical.Using(&scratch)
 	}
 	report, err := replay.Run(ctx, replay.Config{
-		App: j.config.AppID, Plan: physical, Client: c, Range: o.times, Topics: o.topics, Dir: j.tempDir, MemoryBytes: j.config.MemoryBytes,
+		App: j.config.AppID, Plan: physical, Client: c, Range: o.times, Topics: o.topics, Dir: j.flags.TempDir, MemoryBytes: j.config.MemoryBytes,
 		TuneGC: j.config.TuneGC, Diff: o.diff, Tolerance: o.tolerance, Examples: o.examples, Results: j.stdout, Timeout: o.timeout, Log: j.log,
 	})
 	switch {

@@ -17,9 +17,9 @@ func (j *job) rescale(ctx context.Context, partitions int32) error {
 	if config.Logger.GetLevel() > j.log.GetLevel() {
 		config.Logger = j.log // show the progress even if the app logs only problems
 	}
-	report, err := admin.Rescale(ctx, j.built, config, admin.RescaleOptions{Partitions: partitions, AddToInputs: j.ownsCluster})
+	report, err := admin.Rescale(ctx, j.built, config, admin.RescaleOptions{Partitions: partitions, AddToInputs: j.flags.OwnsCluster})
 	hasOtherProcess := errors.Is(err, client.ErrGroupNotEmpty) || errors.Is(err, transition.ErrConflict)
-	if hasOtherProcess && !j.ownsCluster {
+	if hasOtherProcess && !j.flags.OwnsCluster {
 		j.config.Rescale = partitions
 		return nil
 	}

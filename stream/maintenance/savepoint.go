@@ -18,7 +18,7 @@ func (j *job) manifest() *deploy.Manifest { return deploy.NewManifest(j.plan, j.
 // save writes a savepoint to dir.
 func (j *job) save(ctx context.Context, dir string, retire bool) error {
 	// A savepoint is the only way to move an embedded broker's topics to another cluster, so include them all.
-	report, err := admin.Save(scope.WithProgram(ctx, j.manifest()), *j.config, dir, admin.SaveOptions{Retire: retire, WholeCluster: j.ownsCluster})
+	report, err := admin.Save(scope.WithProgram(ctx, j.manifest()), *j.config, dir, admin.SaveOptions{Retire: retire, WholeCluster: j.flags.OwnsCluster})
 	if err != nil {
 		return err
 	}

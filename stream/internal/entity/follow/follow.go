@@ -74,7 +74,8 @@ type Topic struct {
 	endIntact context.CancelFunc
 }
 
-// Connect returns a client for work on an entity or a vault. Like an app, it waits a minute for the brokers by default.
+// Connect returns a client for work on an app, an entity or a vault.
+// Like an app, it waits a minute for the brokers by default.
 func Connect(to stream.Config, clientID string) (*client.Client, error) {
 	return client.New(client.Config{
 		Bootstrap: to.Bootstrap, Dialer: to.Dialer, TLS: to.TLS, SASL: to.SASL,
