@@ -12,9 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
-	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
+	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
 )
 
 // IncompatiblePlanError reports that a plan would misread the state of an app.
@@ -97,11 +97,7 @@ func showPlan(ctx context.Context, s *command.Session, app string, program *depl
 		return err
 	}
 	compared, err := deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
-		compared, err := plantopic.Compare(ctx, s.Client, running, edited, plantopic.CompareOptions{})
-		if err != nil {
-			return nil, err
-		}
-		return compared, downstream.Compare(ctx, s.Client, compared, nil)
+		return startup.CompareManifests(ctx, s.Client, running, edited, plantopic.CompareOptions{}, nil)
 	})
 	if err == nil {
 		err = plantopic.CompareHistory(ctx, s.Client, compared)

@@ -82,6 +82,23 @@ func TestTopologyPlan(t *testing.T) {
 	if jsonErr := json.Unmarshal([]byte(out), &compared); jsonErr != nil || err == nil || compared.Class != deploy.Incompatible || len(compared.Differences) != 1 {
 		t.Errorf("got %+v, errors %v and %v", compared, err, jsonErr)
 	}
+
+	// A reset deletes the plan, but keeps the rows of a Permanent store.
+	app += "-typed"
+	typed := func(value string) *deploy.Manifest {
+		m := manifest(value)
+		m.Stores[0].Types = []plan.StoredType{{Role: "values", Versions: []plan.TypeVersion{{Number: 1, Serde: value}}}}
+		return m
+	}
+	l.writePlan(app, typed("int64"))
+	changelog := typed("int64").Stores[0].Changelog
+	l.Run("", "topic", "create", changelog)
+	l.Run("a row\n", "produce", changelog)
+	l.Run("", "app", "reset", app, "--yes", "--accept-lost-records")
+	out, err = l.Try(t.Context(), "", "topology", "plan", "--file", file(typed("string")))
+	if !errors.As(err, &incompatible) || !strings.Contains(out, "even a reset keeps its rows") {
+		t.Errorf("after a reset: error %v with\n%s", err, out)
+	}
 }
 
 // writePlan writes what an app writes at its start.

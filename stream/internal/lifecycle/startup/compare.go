@@ -266,25 +266,32 @@ func (c *Checker) compareChange(ctx context.Context, v *verdict, old *deploy.Man
 func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifest, at stage) (*deploy.Comparison, error) {
 	options := plantopic.CompareOptions{Admitted: at == admittedStage, AtLeastOnce: c.AtLeastOnce, Pending: c.PendingRebuild()}
 	return deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
-		compared, err := plantopic.Compare(ctx, c.Client, old, edited, options)
-		if err != nil {
-			return nil, err
-		}
-		if !old.IsRecorded() { // the app may have been reset
-			conflicts, err := plantopic.FormatConflicts(ctx, c.Client, edited)
-			if err != nil {
-				return nil, err
-			}
-			compared.Amend(conflicts)
-		}
-		if options.Admitted { // the handover checks the cut that it has chosen
-			return compared, nil
-		}
-		if err := downstream.Compare(ctx, c.Client, compared, c.AcceptDuplicatesIn); err != nil {
-			return nil, err
+		compared, err := CompareManifests(ctx, c.Client, old, edited, options, c.AcceptDuplicatesIn)
+		if err != nil || options.Admitted { // the handover checks the cut that it has chosen
+			return compared, err
 		}
 		return compared, c.compareCut(ctx, compared)
 	})
+}
+
+// CompareManifests is the part of a comparison that needs only the program's manifest, so that it also works for an exported
+// plan. old may be nil. accepted is [Config.AcceptDuplicatesIn].
+func CompareManifests(ctx context.Context, c *client.Client, old, program *deploy.Manifest, o plantopic.CompareOptions, accepted []string) (*deploy.Comparison, error) {
+	compared, err := plantopic.Compare(ctx, c, old, program, o)
+	if err != nil {
+		return nil, err
+	}
+	if !old.IsRecorded() { // the app may have been reset
+		conflicts, err := plantopic.FormatConflicts(ctx, c, program)
+		if err != nil {
+			return nil, err
+		}
+		compared.Amend(conflicts)
+	}
+	if o.Admitted {
+		return compared, nil
+	}
+	return compared, downstream.Compare(ctx, c, compared, accepted)
 }
 
 // refusal returns the error for a start with these differences.
