@@ -83,8 +83,9 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 	if d, ok := target.(interface{ Destination() string }); ok {
 		s.t.targets[node].Destination = d.Destination()
 	}
-	if l, ok := target.(interface{ Location() string }); ok {
+	if l, ok := target.(located); ok {
 		s.t.targets[node].Location = l.Location()
+		s.t.targets[node].Leave = l.Leave
 	}
 	if i, ok := target.(interface{ Interval() time.Duration }); ok {
 		s.t.targets[node].Interval = i.Interval()
@@ -95,6 +96,12 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 	if _, ok := target.(sink.Sweeper[K, V]); ok {
 		s.t.targets[node].Sweep = typed.sweep
 	}
+}
+
+// located is a target that keeps its positions among its files. [sink.Target] describes the methods.
+type located interface {
+	Location() string
+	Leave(ctx context.Context, previous string, p sink.Partition) (int64, error)
 }
 
 // typedTarget decodes the records for a target.

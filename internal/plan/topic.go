@@ -168,6 +168,8 @@ type Target struct {
 	Order *sink.Order
 	// Destination and Location say where the target stores the records. Each is "" if the target has no such method.
 	Destination, Location string
+	// Leave is nil unless the target has a Location.
+	Leave func(ctx context.Context, previous string, p sink.Partition) (int64, error)
 	// Interval is how long a partition that has caught up collects records for its next batch.
 	Interval time.Duration
 	// Serdes is a topology.Topic with the serdes of the records.

@@ -158,6 +158,23 @@ func (a *archive) Validate() error { return a.invalid }
 // Location lets the app notice when a deploy points the archive somewhere else.
 func (a *archive) Location() string { return a.location }
 
+// Leave finishes a partition's files in the location to which it was written before, and returns its position there. It returns
+// 0 if that location doesn't have the partition, for example because the directory was moved.
+func (a *archive) Leave(ctx context.Context, previous string, id sink.Partition) (int64, error) {
+	store, err := openStore(previous, 0)
+	if err != nil {
+		return 0, err
+	}
+	former := &archive{location: previous, format: a.format, store: store, finishers: a.finishers, partitions: map[sink.Partition]*partition{}}
+	ids, err := former.TopicIDs(ctx, id)
+	if err != nil || !slices.Contains(ids, id.TopicID) {
+		return 0, err
+	}
+	p := former.partition(id)
+	last, err := p.call(ctx, func() error { return p.leave(ctx) })
+	return last.position, err
+}
+
 // Interval tells the app how long to collect records for a batch.
 func (a *archive) Interval() time.Duration {
 	if a.invalid != nil {

@@ -332,3 +332,29 @@ func TestShortenedFileOfV02IsAnError(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// The previous process has read the checkpoint and stored its chunk, but commits only after its partition has moved.
+func TestLeavingFencesABatchInFlight(t *testing.T) {
+	ctx, previous := t.Context(), t.TempDir()
+	old := newTarget(previous)
+	must(t, errors.Join(old.Write(ctx, numbers(0, 2)), old.Close()))
+	p := old.partition(first)
+	read, err := p.load(ctx)
+	must(t, err)
+
+	position, err := newTarget(t.TempDir()).Leave(ctx, previous, first)
+	if position != 2 || err != nil {
+		t.Errorf("the position is %d, %v", position, err)
+	}
+	if err := p.commit(ctx, read, emptyAt(4)); !errors.Is(err, sink.ErrFenced) {
+		t.Errorf("the late commit returns %v", err)
+	}
+}
+
+func TestLeavingDoesNotRecreateTheLocation(t *testing.T) {
+	gone := filepath.Join(t.TempDir(), "gone")
+	position, err := newTarget(t.TempDir()).Leave(t.Context(), gone, first)
+	if _, missing := os.Stat(gone); position != 0 || err != nil || missing == nil {
+		t.Errorf("the position is %d, %v, and Stat returns %v", position, err, missing)
+	}
+}

@@ -15,7 +15,7 @@ type checkpoint struct {
 	// The records before from are in finished files. Those from there to position are not.
 	from, position int64
 	// head names the partition's latest [chunk], or its [manifest] if assembled is set. It is empty if there are no
-	// unfinished files, and the remaining fields are then zero.
+	// unfinished files, and the remaining fields then have no meaning.
 	head      string
 	assembled bool
 	// size counts the bytes of the chunks' parts.

@@ -135,8 +135,8 @@ func (a *archive) formatFor(extension string) (fileformat.Format, error) {
 			return format, nil
 		}
 	}
-	return nil, fmt.Errorf("the archive has unfinished %s files, which this program can't write: start the previous program, "+
-		"and let it finish them by stopping it", extension)
+	return nil, fmt.Errorf("the archive has unfinished %s files, which this program can't write: "+
+		"stop all of the app's processes, and run the previous program with --drain", extension)
 }
 
 // publish moves the assembled files of c to their public names, and empties the checkpoint.

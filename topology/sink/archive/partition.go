@@ -33,7 +33,7 @@ import (
 // These rules keep each record in exactly one file:
 //
 //   - An object is durable before a checkpoint names it, and never changes. So a crash only leaves objects that nothing names.
-//   - Checkpoints never repeat, because each commit advances the position or the phase. Suppose that a process is
+//   - Checkpoints never repeat, because each commit advances the position, the phase or the time. Suppose that a process is
 //     suspended, and wakes up after its successor has committed. It can still create objects, but its own commit will fail.
 //   - Only committed files are published. Two processes may assemble the same records, but only one commits its manifest.
 //
@@ -156,6 +156,18 @@ func (p *partition) close(ctx context.Context) error {
 	}
 	_, err := p.finishIf(ctx, func(c checkpoint) bool { return c == last })
 	return err
+}
+
+// leave finishes another process's files. It then changes the checkpoint, so that a batch which that process is still writing
+// can't be committed.
+func (p *partition) leave(ctx context.Context) error {
+	current, err := p.finishIf(ctx, func(checkpoint) bool { return true })
+	if err != nil {
+		return err
+	}
+	next := current
+	next.began++
+	return p.commit(ctx, current, next)
 }
 
 func (p *partition) load(ctx context.Context) (checkpoint, error) {

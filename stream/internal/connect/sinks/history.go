@@ -77,11 +77,11 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 	} else if now != w.metadata {
 		return 0, errOvertaken
 	}
-	if relocated, err := w.isRelocated(ctx, position); err != nil {
+	if next, relocated, err := w.relocate(ctx, position); err != nil {
 		return 0, err
 	} else if relocated {
-		w.branch(w.committed, checkpoint.SinkPosition{})
-		return w.committed, w.checkOthers(ctx, true) // the sink may have written to this location before
+		w.branch(next, checkpoint.SinkPosition{})
+		return next, w.checkOthers(ctx, true) // the sink may have written to this location before
 	}
 	if err := w.checkOthers(ctx, followsRestore); err != nil {
 		return 0, err
@@ -115,20 +115,6 @@ func (w *writer) branch(begin int64, former checkpoint.SinkPosition) {
 	}
 	w.id.TopicID = m.ID()
 }
-
-// isRelocated reports whether the target has no position because the partition's records went to another location so far.
-// If the location is the same, the target has lost its records, and must receive them again.
-func (w *writer) isRelocated(ctx context.Context, position int64) (bool, error) {
-	if w.Target.Location == "" || position != w.metadata.Begin || w.committed == 0 {
-		return false, nil
-	}
-	note, err := plantopic.LastNote(ctx, w.cfg.Client, w.cfg.App, w.locationKey())
-	return note.Value != "" && note.Value != w.Target.Location, err
-}
-
-// locationKey identifies the note in the plan topic that says where the partition was last written. The checkpoint can't
-// hold that, because Leat 0.2 refuses unknown fields during a rolling upgrade.
-func (w *writer) locationKey() string { return fmt.Sprintf("%s/location/%s", w.cfg.App, w.partition) }
 
 // sharedUntil returns the offset up to which the target and the topic are known to agree, given the target's position.
 func (w *writer) sharedUntil(ctx context.Context, position int64) (int64, error) {

@@ -200,7 +200,8 @@ func (c *comparison) repartitions() {
 		now := find(c.new.Repartitions, was.Topic)
 		if was.Location != "" && (now == nil || now.Location != was.Location) {
 			c.add(Warning, was.Operator, "", fmt.Sprintf("it no longer writes to %s, and the results there aren't copied", was.Location),
-				"if a process of the previous program is killed or fails, it can leave unfinished files there: run that program once more to finish them")
+				"a process that is killed leaves unfinished files there. A sink that moves finishes them, if it can still access the location. "+
+					"Otherwise, stop all processes, and run the previous program with --drain")
 		}
 		if now == nil {
 			rename := "keep its previous name with Formerly"
