@@ -2,17 +2,20 @@ package console
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
-	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/internal/health/status"
-	"github.com/leatlog/leat/stream/internal/query"
 )
 
 type discardData struct {
@@ -51,28 +54,54 @@ func discard(ctx context.Context, r *request) (result any, next string, err erro
 	if err != nil {
 		return nil, "", err
 	}
-	for _, part := range []entityinfo.Part{entityinfo.Commands, entityinfo.Replies} {
-		if _, err := r.topic(ctx, part.Of(d.Entity)); err != nil { // it may be excluded from the console
-			return nil, "", err
-		}
-	}
-	entity := r.entityClient(d.Entity)
-	defer entity.Close()
-	switch err := entity.Discard(ctx, d.Key, d.Message.ID); {
-	case errors.Is(err, eventsource.ErrInvalid), errors.Is(err, eventsource.ErrExpired), errors.Is(err, eventsource.ErrFailed):
-		return nil, "", invalid("the entity has refused: %v", err)
-	case errors.Is(err, client.ErrNotAuthorized):
+	commands, err := r.topic(ctx, entityinfo.Commands.Of(d.Entity))
+	if err != nil {
 		return nil, "", err
+	}
+	_, replies, err := r.rangesOf(ctx, entityinfo.Replies.Of(d.Entity))
+	if err != nil {
+		return nil, "", err
+	}
+	value, _ := json.Marshal(map[string]string{"kind": "discard", "id": d.Message.ID}) // encoding strings can't fail
+	request := record.Record{Key: []byte(d.Key), Value: value, Headers: []record.Header{{Key: plan.HeaderCall, Value: []byte(rand.Text())}}}
+	if _, err := r.write(ctx, commands, client.PartitionOf(request.Key, int32(len(commands.Partitions))), request); err != nil {
+		return nil, "", err
+	}
+	switch outcome, err := r.awaitReply(ctx, d.Entity, replies, request.Headers[0]); {
 	case err != nil:
 		r.console.cfg.Logger.Info().Str("user", r.User).Str("from", r.RemoteAddr).Str("path", r.URL.EscapedPath()).Msg("change requested in the console")
 		return nil, "", fmt.Errorf("the entity has not answered, but may still discard the message or call: check the key again later: %w", err)
+	case outcome.Result != entityinfo.Accepted:
+		return nil, "", invalid("the entity has refused: %s", outcome.Reason)
 	}
 	return map[string]string{"discarded": d.Message.ID}, keyLink(d.App, d.Entity, d.Key) + "&discarded=1", nil
 }
 
-// entityClient returns a client that has the visitor's permissions. It never dials a query port, because any reply could name one.
-func (s *session) entityClient(name string) *eventsource.Client[struct{}] {
-	to := s.Cluster
-	config := stream.Config{Bootstrap: to.Bootstrap, Dialer: to.Dialer, TLS: to.TLS, SASL: to.SASL, Query: stream.QueryPort{Listen: query.Off}}
-	return eventsource.New[struct{}](name).Client(config, nil)
+// awaitReply polls for the reply that carries the given call header. before holds the reply topic's offset ranges as
+// they were before the request was sent.
+func (r *request) awaitReply(ctx context.Context, entity string, before []client.Peek, call record.Header) (reply *status.Outcome, err error) {
+	read := map[int32]int64{}
+	for _, p := range before {
+		read[p.Partition] = p.To
+	}
+	for reply == nil && pause.For(ctx, 50*time.Millisecond) {
+		_, ranges, err := r.rangesOf(ctx, entityinfo.Replies.Of(entity))
+		for _, p := range ranges {
+			for p.From = max(p.From, read[p.Partition]); p.From < p.To && err == nil && reply == nil; read[p.Partition] = p.From {
+				p.From, err = r.peek(ctx, p, func(found *record.Record) bool {
+					if slices.ContainsFunc(found.Headers, func(h record.Header) bool { return h.Key == call.Key && string(h.Value) == string(call.Value) }) {
+						reply = status.ParseOutcome(found.Value)
+					}
+					return reply == nil
+				})
+			}
+		}
+		if _, damaged := errors.AsType[*client.UnreadableError](err); err != nil && !damaged {
+			return nil, err
+		}
+	}
+	if reply == nil {
+		return nil, ctx.Err()
+	}
+	return reply, nil
 }
