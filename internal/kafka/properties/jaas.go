@@ -76,7 +76,10 @@ type tokenizer struct{ rest string }
 func (t *tokenizer) next() token {
 	match := nextToken.FindStringSubmatch(t.rest)
 	t.rest = t.rest[len(match[0]):]
-	switch bare, quoted, sign := match[1], match[2]+match[3], match[4]; {
+	bare := match[1]
+	quoted := match[2] + match[3]
+	sign := match[4]
+	switch {
 	case bare != "":
 		return token{word, bare}
 	case quoted != "":
