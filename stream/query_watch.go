@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"iter"
 	"math"
 	"net/http"
 	"time"
 
+	"github.com/leatlog/leat/internal/schema/exact"
 	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/sse"
@@ -139,11 +141,12 @@ func (v *storeView[K, V]) decodingChanges(yield func(Change[K, V], error) bool) 
 //	event: put
 //	data: {"key":"latte","value":3,"time":"2026-05-04T09:30:00Z","partition":2}
 //
-// The object has only the fields that the kind sets. If the watch fails, the error is logged, and the stream ends with
-// an event named "failure". The stream also ends when the server shuts down, when a deploy supersedes this process, or if
+// The object has only the fields that the kind sets. A float32 or float64 that JSON can't hold becomes "NaN", "Infinity" or
+// "-Infinity". If the watch fails, the error is logged, and the stream ends with an event named "failure".
+// The stream also ends when the server shuts down, when a deploy supersedes this process, or if
 // the client doesn't read for 30 seconds. A browser then reconnects, and its new stream begins with a reset.
 //
-// ServeChanges performs no access control, so check the request before you call it.
+// ServeChanges performs no access control, so check the request before you call it. Middleware that wraps w needs an Unwrap method.
 func (a *App) ServeChanges[K, V any](w http.ResponseWriter, r *http.Request, changes iter.Seq2[Change[K, V], error]) {
 	ctx, cancel := a.shutdowns.Limit(r.Context(), 0)
 	defer cancel()
@@ -151,13 +154,16 @@ func (a *App) ServeChanges[K, V any](w http.ResponseWriter, r *http.Request, cha
 		ctx, cancel = q.UntilSuperseded(ctx)
 		defer cancel()
 	}
-	sse.Serve(ctx, w, func(send func(string) bool) {
+	logFailure := func(err error) {
+		a.monitor.Seldom("watch failed", func(times int) {
+			a.monitor.Log.Warn().Err(redact.Error(err)).Str("route", r.Pattern).Int("times", times).Msg("a stream of changes has failed")
+		})
+	}
+	err := sse.Serve(ctx, w, func(send func(string) bool) {
 		for c, err := range changes {
-			data, encodeErr := json.Marshal(c.fields())
+			data, encodeErr := jsonv2.Marshal(c.fields(), changeOptions)
 			if err = cmp.Or(err, encodeErr); err != nil {
-				a.monitor.Seldom("watch failed", func(times int) {
-					a.monitor.Log.Warn().Err(redact.Error(err)).Int("times", times).Msg("a stream of changes has failed")
-				})
+				logFailure(err)
 				send(sse.Failure("the watch failed: see the app's log"))
 				return
 			}
@@ -166,7 +172,13 @@ func (a *App) ServeChanges[K, V any](w http.ResponseWriter, r *http.Request, cha
 			}
 		}
 	})
+	if err != nil {
+		logFailure(err)
+	}
 }
+
+// changeOptions keep a single row with a ratio such as 1/0 from ending every stream that includes it.
+var changeOptions = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.WithMarshalers(exact.MarshalNonFinite))
 
 // changeFields is the JSON form of a [Change].
 type changeFields struct {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"iter"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -565,8 +566,8 @@ func TestServeChanges(t *testing.T) {
 	open := func(path string) *bufio.Scanner {
 		response := must((&http.Client{Timeout: await.Timeout}).Get(server.URL + path))(t)
 		t.Cleanup(func() { _ = response.Body.Close() })
-		if kind := response.Header.Get("Content-Type"); kind != "text/event-stream" {
-			t.Errorf("the content type is %q", kind)
+		if h := response.Header; h.Get("Content-Type") != "text/event-stream" || h.Get("X-Accel-Buffering") != "no" {
+			t.Errorf("the headers are %v", h)
 		}
 		return bufio.NewScanner(response.Body)
 	}
@@ -603,6 +604,26 @@ func TestServeChanges(t *testing.T) {
 		t.Error(err)
 	}
 	expect(lines, "")
+}
+
+func TestServeChangesOfOddValuesAndWriters(t *testing.T) {
+	app := newWatchedTable(t, 1).app
+	serve := func(out http.ResponseWriter) {
+		app.ServeChanges(out, httptest.NewRequest("GET", "/", nil), func(yield func(stream.Change[string, float64], error) bool) {
+			yield(stream.Change[string, float64]{Kind: stream.ChangePut, Key: "a", Value: math.Inf(1)}, nil)
+		})
+	}
+	direct := httptest.NewRecorder()
+	serve(direct)
+	if body := direct.Body.String(); !strings.Contains(body, `"value":"Infinity"`) {
+		t.Errorf("the stream is %q", body)
+	}
+
+	wrapped := httptest.NewRecorder()
+	serve(struct{ http.ResponseWriter }{wrapped})
+	if body := wrapped.Body.String(); wrapped.Code != http.StatusInternalServerError || !strings.Contains(body, "Unwrap") {
+		t.Errorf("a writer that can't flush gets %d %q", wrapped.Code, body)
+	}
 }
 
 // A thousand watchers on two processes join while the input flows. A third process is killed, and then a deploy rebuilds the

@@ -293,7 +293,7 @@ func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := c.shutdowns.Limit(r.Context(), 0)
 	defer cancel()
-	sse.Serve(ctx, w, func(send func(string) bool) {
+	err = sse.Serve(ctx, w, func(send func(string) bool) {
 		for e, err := range c.events(ctx, key, after.complete, (*reading).follow) {
 			if err == nil && !placeAfter(e).isAfter(after) {
 				continue
@@ -310,4 +310,7 @@ func (c *connection) serveEvents(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	})
+	if err != nil {
+		c.logFailedRequest(err)
+	}
 }

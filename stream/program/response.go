@@ -3,9 +3,9 @@ package program
 import (
 	"bufio"
 	"context"
+	"io"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/stream/internal/sse"
@@ -21,7 +21,8 @@ func askToRetry(out http.ResponseWriter, request *http.Request, status int, reas
 		http.Error(out, reason, status)
 		return
 	}
-	sse.Serve(request.Context(), out, slices.Values([]string{sse.Failure(reason)}))
+	sse.SetHeaders(out.Header())
+	_, _ = io.WriteString(out, sse.Failure(reason)) // fails only if the client is gone
 }
 
 // watchedResponse notices if its handler turns it into a stream: server-sent events, or a WebSocket. A stream doesn't end

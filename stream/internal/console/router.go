@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
+	"github.com/leatlog/leat/stream/internal/sse"
 )
 
 const (
@@ -144,7 +145,7 @@ func (r *request) readForm(w http.ResponseWriter) error {
 // serveEvents streams a page's content whenever it changes. A "done" event tells the browser that there will be no
 // more updates. A "problem" event tells it to keep the current content but mark it as out of date.
 func serveEvents(w http.ResponseWriter, r *request, name string, load loader) {
-	w.Header().Set("Content-Type", "text/event-stream")
+	sse.SetHeaders(w.Header())
 	var last [sha256.Size]byte
 	send := func(event, text string) error {
 		data, _ := json.Marshal(text) // encoding a string can't fail

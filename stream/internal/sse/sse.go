@@ -3,6 +3,7 @@ package sse
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -24,10 +25,27 @@ const (
 // Failure returns the message that ends a stream after an error. A browser will reconnect.
 func Failure(reason string) string { return fmt.Sprintf("event: failure\ndata: %q\n\n", reason) }
 
-// Serve responds with a stream of encoded messages, until they end, ctx ends or the client is gone.
+// SetHeaders marks a response as a stream of events.
+func SetHeaders(h http.Header) {
+	h.Set("Content-Type", "text/event-stream")
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Accel-Buffering", "no") // by default, nginx holds a response back until its buffer is full
+}
+
+var errCannotFlush = errors.New("the response can't be streamed: if middleware wraps the http.ResponseWriter, give the wrapper an Unwrap method")
+
+// Serve responds with a stream of encoded messages, until they end, ctx ends or the client is gone. It returns an error only if
+// w can't stream at all.
 //
 // It iterates on another goroutine, and doesn't wait for that goroutine. So the iteration must end when the request does.
-func Serve(ctx context.Context, w http.ResponseWriter, messages iter.Seq[string]) {
+func Serve(ctx context.Context, w http.ResponseWriter, messages iter.Seq[string]) error {
+	SetHeaders(w.Header())
+	control := http.NewResponseController(w)
+	// The first flush is how package program recognizes a stream, so it mustn't wait for a message.
+	if errors.Is(control.Flush(), http.ErrNotSupported) {
+		http.Error(w, errCannotFlush.Error(), http.StatusInternalServerError)
+		return errCannotFlush
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	waiting := make(chan string, readAhead)
@@ -47,31 +65,28 @@ func Serve(ctx context.Context, w http.ResponseWriter, messages iter.Seq[string]
 			}
 		}
 	}()
-	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("Cache-Control", "no-store")
-	control := http.NewResponseController(w)
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
 	for message, open := comment, true; open; {
 		_ = control.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only if the ResponseWriter doesn't support deadlines
 		if _, err := io.WriteString(w, message); err != nil {
-			return
+			return nil
 		}
-		// The first flush is how package program recognizes a stream, so it mustn't wait for a pause in the messages.
-		if (len(waiting) == 0 || message == comment) && control.Flush() != nil {
-			return
+		if len(waiting) == 0 && control.Flush() != nil {
+			return nil
 		}
 		select {
 		case message, open = <-waiting:
 		case <-ticker.C:
 			message = comment
 		case <-ctx.Done():
-			return
+			return nil
 		}
 	}
 	select {
 	case value := <-panicked: // from a user's serde, for example. Here it ends only the request, and not the process.
 		panic(value)
 	default:
+		return nil
 	}
 }

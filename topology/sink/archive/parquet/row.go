@@ -3,11 +3,8 @@ package parquet
 import (
 	"cmp"
 	"encoding/json"
-	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
-	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -26,15 +23,7 @@ import (
 // JSON supports neither maps nor bytes.
 
 // jsonOptions also accept NaN and the infinities, which Parquet's floats can hold.
-var jsonOptions = jsonv2.JoinOptions(fileformat.JSONOptions, jsonv2.WithMarshalers(jsonv2.JoinMarshalers(
-	exact.MarshalTime, jsonv2.MarshalToFunc(marshalNonFinite[float32]), jsonv2.MarshalToFunc(marshalNonFinite[float64]))))
-
-func marshalNonFinite[F float32 | float64](e *jsontext.Encoder, f *F) error {
-	if value := float64(*f); math.IsNaN(value) || math.IsInf(value, 0) {
-		return e.WriteToken(jsontext.String(fmt.Sprint(value)))
-	}
-	return errors.ErrUnsupported // tells json/v2 to use its default encoding
-}
+var jsonOptions = jsonv2.JoinOptions(fileformat.JSONOptions, jsonv2.WithMarshalers(jsonv2.JoinMarshalers(exact.MarshalTime, exact.MarshalNonFinite)))
 
 // position locates a value in a nested row. The paper "Dremel: Interactive Analysis of Web-Scale Datasets" defines the levels.
 type position struct {
