@@ -20,12 +20,13 @@ import (
 
 // Backend opens stores in memory. Safe for concurrent use. Create it with [New].
 type Backend struct {
-	open sync.Map // has a key for each open store
+	mu   sync.Mutex
+	open map[string]bool
 }
 
 var _ state.Backend = (*Backend)(nil)
 
-func New() *Backend { return &Backend{} }
+func New() *Backend { return &Backend{open: map[string]bool{}} }
 
 // Open returns an empty engine. It fails with state.ErrOpen if the store of this task is open, and
 // with state.ErrSpec if spec is invalid.
@@ -37,10 +38,17 @@ func (b *Backend) Open(ctx context.Context, task string, spec state.Spec) (state
 		return nil, err
 	}
 	id := task + "/" + spec.Name
-	if _, isOpen := b.open.LoadOrStore(id, nil); isOpen {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.open[id] {
 		return nil, fmt.Errorf("memory: open store %q of task %q: %w: close it first", spec.Name, task, state.ErrOpen)
 	}
-	e := &engine{release: func() { b.open.Delete(id) }}
+	b.open[id] = true
+	e := &engine{release: func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		delete(b.open, id)
+	}}
 	e.tree.Store(newTree())
 	return e, nil
 }

@@ -24,12 +24,13 @@ type Lineages struct {
 	ids    *topics.IDs
 	log    zerolog.Logger
 
-	known sync.Map // maps a topicVersion to its checkpoint.Lineage
+	mu sync.Mutex
+	of map[topicVersion]checkpoint.Lineage
 }
 
 // NewLineages returns an empty cache.
 func NewLineages(c *client.Client, set *topics.Set, ids *topics.IDs, log zerolog.Logger) *Lineages {
-	return &Lineages{client: c, topics: set, ids: ids, log: log}
+	return &Lineages{client: c, topics: set, ids: ids, log: log, of: map[topicVersion]checkpoint.Lineage{}}
 }
 
 type topicVersion struct {
@@ -42,8 +43,11 @@ type topicVersion struct {
 // catalog disagrees, Of returns [ErrRescaling].
 func (l *Lineages) Of(ctx context.Context, events string, partitions int32) (checkpoint.Lineage, error) {
 	version := topicVersion{events, l.ids.LastID(events), partitions}
-	if cached, found := l.known.Load(version); found {
-		return cached.(checkpoint.Lineage), nil
+	l.mu.Lock()
+	cached, found := l.of[version]
+	l.mu.Unlock()
+	if found {
+		return cached, nil
 	}
 
 	lineage, err := ReadLineage(ctx, l.client, events)
@@ -54,7 +58,9 @@ func (l *Lineages) Of(ctx context.Context, events string, partitions int32) (che
 		return nil, fmt.Errorf("this process sees %d partitions of topic %s instead of %d, so %w",
 			partitions, events, lineage.Partitions(), ErrRescaling)
 	}
-	l.known.Store(version, lineage)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.of[version] = lineage
 	return lineage, nil
 }
 
