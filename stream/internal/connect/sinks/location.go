@@ -35,7 +35,7 @@ func (w *writer) relocate(ctx context.Context, position int64) (next int64, relo
 	if err != nil && !w.cfg.AcceptLostRecords {
 		return 0, false, fmt.Errorf("%w; to continue here with the next record regardless, start once with --accept-lost-records", err)
 	}
-	if next < w.committed {
+	if err != nil || next < w.committed {
 		w.log.Warn().Err(err).Str("previous", note.Value).
 			Msg("the sink continues in its new location without the previous one. If a process was killed, that location may have unfinished files")
 	}
