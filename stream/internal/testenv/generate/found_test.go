@@ -739,3 +739,24 @@ func TestRowExpiresInALongGapOfAnotherAppsOutput(t *testing.T) {
 		},
 	})
 }
+
+// The input ends while a record waits in the join. These runs stop the clock, so the join's limit on the wall clock never ends that
+// wait. The reader of the repartition topic must not wait for it either.
+func TestRecordThatWaitsAtTheEnd(t *testing.T) {
+	check(t, Case{
+		Partitions: 1,
+		Program: model.Program{
+			0: {Op: "From", Salt: 218},
+			1: {Op: "From", Salt: 620},
+			2: {Op: "ToVersionedTable", In: []int{1}, Salt: 665},
+			3: {Op: "JoinTableWithin", In: []int{0, 2}, Salt: 944, Span: 6},
+			4: {Op: "Merge", In: []int{3, 0}, Salt: 523},
+			5: {Op: "Repartition", In: []int{4}, Salt: 739},
+			6: {Op: "GroupByKey", In: []int{5}, Salt: 622},
+			7: {Op: "Aggregate", In: []int{6}, Salt: 502, Fold: "Sum", Windows: model.Windows{Kind: "Sliding", Size: 1}},
+			8: {Op: "DropWindow", In: []int{7}, Salt: 668},
+			9: {Op: "To", In: []int{8}, Salt: 955},
+		},
+		Input: []model.Event{{Key: "c", Value: "v41", Time: 1710892800078}},
+	})
+}

@@ -34,6 +34,8 @@ type Cluster struct {
 	Backlog bool
 	// Ended is set while the input counts as ended, see [progress.Tracker].
 	Ended bool
+	// NoClock is set if the tasks' clocks stand still. Their timers on the clock then never fire, so no reader may wait for them.
+	NoClock bool
 	// Drain, Targets and Deployment are passed to the workers by [Cluster.Configure].
 	Drain      bool
 	Targets    plan.Offsets
@@ -157,10 +159,17 @@ func (c *Cluster) snapshotOf(topics []string, now time.Time) *progress.Snapshot 
 		s.IDs[topic] = [16]byte{}
 		for p, records := range c.Log[topic] {
 			o := c.position(client.Partition{Topic: topic, Partition: int32(p)})
+			if c.NoClock {
+				o.Checkpoint.Task.Promises = slices.DeleteFunc(slices.Clone(o.Checkpoint.Task.Promises), isForClockTimers)
+			}
 			s.Add(topic, o.Offset, o.Checkpoint, int64(len(records)))
 		}
 	}
 	return s
+}
+
+func isForClockTimers(p checkpoint.Promise) bool {
+	return p.Topic == checkpoint.SumOf(checkpoint.ClockTimers)
 }
 
 // Offsets returns all committed offsets.

@@ -124,6 +124,7 @@ func (p *process) poll(late bool) {
 		p.inbox = nil
 	}
 	w.fail(p.globals.Follow())
+	p.Cluster.NoClock = w.opts.NoClock
 	if p.follows {
 		p.ReadCut(w.now)
 	} else if p.Poll(w.now) {
