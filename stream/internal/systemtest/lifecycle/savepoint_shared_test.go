@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -54,11 +55,13 @@ func TestSaveLeavesOutTopicsThatComeAndGo(t *testing.T) {
 	c.send("a")
 	c.run(joined())
 	var once sync.Once
-	isSurveyed := false
+	var isSurveyed atomic.Bool // the client logs from its own goroutines
 	cfg := c.config
 	cfg.Logger = onLog(func(message string) {
-		isSurveyed = isSurveyed || strings.HasPrefix(message, "save: checking")
-		if isSurveyed && message == "save: copying a topic" {
+		if strings.HasPrefix(message, "save: checking") {
+			isSurveyed.Store(true)
+		}
+		if isSurveyed.Load() && message == "save: copying a topic" {
 			once.Do(func() {
 				c.must(c.client.DeleteTopics(t.Context(), "temporary"))
 				c.create(1, "late")
