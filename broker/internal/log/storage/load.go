@@ -93,13 +93,15 @@ func (l *Log) finishLoad(snapshots []int64) error {
 	if l.start.Load() > l.end.Load() && l.Damaged() == nil {
 		// All remaining records are below the start offset, so they were due for deletion.
 		l.logger().Warn().Int64("start", l.start.Load()).Int64("end", l.end.Load()).Msg("the log ends before its start: all remaining records were to be deleted. Starting with an empty log")
+		// The log will end where the intact replicas may end, but it has forgotten the producers. Mark it first, because after
+		// the restart nothing else would show that.
+		if err := l.markUnproven(); err != nil {
+			return err
+		}
 		if err := l.prepareReset(); err != nil {
 			return err
 		}
-		if err := l.restartAt(l.start.Load(), ""); err != nil {
-			return err
-		}
-		return l.markUnproven() // it ends where the intact replicas may end, but has forgotten the producers
+		return l.restartAt(l.start.Load(), "")
 	}
 	l.epochs.truncateStart(l.start.Load())
 	if l.Damaged() != nil {
@@ -124,10 +126,12 @@ func (l *Log) loadEmpty(start int64) error {
 			return err
 		}
 	}
-	if err := l.beginAt(start, false); err != nil || start == 0 {
-		return err
+	if start > 0 { // the producers were lost with the segments
+		if err := l.markUnproven(); err != nil {
+			return err
+		}
 	}
-	return l.markUnproven() // the producers were lost with the segments
+	return l.beginAt(start, false)
 }
 
 // beginAt creates the first segment of a log that has none. If durably is true, it also syncs the directory.

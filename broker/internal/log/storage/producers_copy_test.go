@@ -134,9 +134,19 @@ func TestLogThatLosesItsDeletedRecordsIsUnproven(t *testing.T) {
 			disk = disk.Kill()
 			mustSucceed(t, lose(disk, l.Dir(), segmentName(0, logSuffix)))
 
-			l = mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1)
-			if l.EndOffset() != 5 || !l.Unproven() {
-				t.Errorf("the log ends at %d, and Unproven is %v", l.EndOffset(), l.Unproven())
+			// The broker may also be killed at any step of that recovery.
+			var killed []*vfs.Mem
+			mustLog(t, mustOpenDirectory(t, vfs.NewFaulty(disk, func(o vfs.Operation) error {
+				if o.Mutates() {
+					killed = append(killed, disk.Kill())
+				}
+				return nil
+			})), "orders", 0, 1)
+			for step, disk := range append(killed, disk.Kill()) {
+				l = mustLog(t, mustOpenDirectory(t, disk), "orders", 0, 1)
+				if l.EndOffset() != 5 || !l.Unproven() {
+					t.Errorf("after a kill at step %d, the log ends at %d, and Unproven is %v", step, l.EndOffset(), l.Unproven())
+				}
 			}
 		})
 	}

@@ -299,6 +299,9 @@ func (l *Log) reset(what string, offset int64, keep string) error {
 		return l.failed(what, err)
 	}
 	err := l.restartAt(offset, keep)
+	if err == nil && l.unproven.Swap(false) {
+		err = errors.Join(l.remove(unprovenName), l.fs.SyncDir(l.dir))
+	}
 	if err == nil {
 		return nil
 	}
@@ -340,13 +343,12 @@ func (l *Log) restartAt(offset int64, keep string) error {
 		}
 	}
 	l.lost.Store(nil)
-	l.unproven.Store(false)
 	if err := l.removeSnapshots(-1, math.MaxInt64); err != nil {
 		return err
 	}
 	l.epochs = epochs{dirty: true}
 	l.producers.clear()
-	if err := l.remove(epochCheckpointName, incompleteName, unprovenName); err != nil {
+	if err := l.remove(epochCheckpointName, incompleteName); err != nil {
 		return err
 	}
 	l.hiddenEnd = 0
