@@ -58,13 +58,34 @@ func SplitSessionKey(sessionKey []byte) (start, end int64, key []byte, ok bool) 
 	return start, end, sessionKey[SessionSpanSize:], true
 }
 
-// CutoffIn returns the time before which rows have expired according to an operator's clock row, or 0 for its other metadata
-// rows. The store deletes rows in steps, so it may still have some earlier ones. See EventClock in package stores.
-func CutoffIn(row []byte) int64 {
-	if len(row) != 3*TimestampSize {
-		return 0
+// ClockRow is the row in which an operator keeps its event time. EventClock in package stores explains it. It is encoded as
+// three big-endian numbers of eight bytes, in the order of the fields.
+type ClockRow struct {
+	// Actual is the event time, and Closed is the time up to which windows are closed.
+	Actual, Closed int64
+	// Cutoff is the time before which rows have expired. The store deletes rows in steps, so it may still have some earlier ones.
+	Cutoff int64
+}
+
+const clockRowSize = 3 * TimestampSize
+
+// Encode returns the row's value.
+func (r ClockRow) Encode() []byte {
+	value := make([]byte, 0, clockRowSize)
+	for _, number := range [...]int64{r.Actual, r.Closed, r.Cutoff} {
+		value = binary.BigEndian.AppendUint64(value, uint64(number))
 	}
-	return int64(binary.BigEndian.Uint64(row[2*TimestampSize:]))
+	return value
+}
+
+// DecodeClockRow is the inverse of [ClockRow.Encode]. ok is false if value has another size, as an operator's other metadata
+// rows do.
+func DecodeClockRow(value []byte) (_ ClockRow, ok bool) {
+	if len(value) != clockRowSize {
+		return ClockRow{}, false
+	}
+	number := func(n int) int64 { return int64(binary.BigEndian.Uint64(value[n*TimestampSize:])) }
+	return ClockRow{Actual: number(0), Closed: number(1), Cutoff: number(2)}, true
 }
 
 // ChangelogKey converts a store key to a changelog key, and appends it to dst. For window and session stores, it

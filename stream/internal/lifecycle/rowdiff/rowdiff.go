@@ -139,7 +139,8 @@ func (s *Sample) Add(side Side, partition int32, record *plan.Record) {
 	if isClockRow := window < 0; isClockRow {
 		// The timestamp only says which rows were deleted. A session that expires as it closes isn't written anymore, so until
 		// its deletion, its row depends on when the task happened to commit.
-		s.expired[partition] = max(s.expired[partition], record.Timestamp, statekey.CutoffIn(record.Value))
+		clock, _ := statekey.DecodeClockRow(record.Value) // other metadata rows have no cutoff
+		s.expired[partition] = max(s.expired[partition], record.Timestamp, clock.Cutoff)
 		return
 	}
 	id := rowID{partition, string(record.Key)}

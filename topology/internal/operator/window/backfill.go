@@ -58,7 +58,7 @@ func (s *storedWindows) EmitDifferences(previous run.Previous, from []byte, stop
 }
 
 // clockOf reads the clock row of the operator's store, or of its predecessor.
-func (s *storedWindows) clockOf(store plan.Store) (stores.ClockRow, error) {
+func (s *storedWindows) clockOf(store plan.Store) (statekey.ClockRow, error) {
 	clock, _, err := stores.ReadClockRow(store, s.clock.Key)
 	return clock, s.Broken(err)
 }

@@ -1,7 +1,6 @@
 package stores
 
 import (
-	"encoding/binary"
 	"fmt"
 	"time"
 
@@ -22,10 +21,8 @@ const ClockRowStart = -1
 // The clock is persistent, because a closed window must not be emitted again after a restart, even if the grace
 // period has changed. Suppose that it is 12:10 and the grace is one minute, so all windows ending by 12:09 have
 // closed. If we stored only "12:10", a five-minute grace would reopen some of them, and no grace would treat the
-// window ending at 12:10 as already emitted. So the row also records how far windows have closed. All numbers are in
-// milliseconds:
-//
-//	| event time (8) | event time minus the grace, up to which windows are closed (8) | cutoff, before which rows have expired (8) |
+// window ending at 12:10 as already emitted. So the [statekey.ClockRow] also records how far windows have closed, which is
+// the event time minus the grace.
 //
 // After a deploy, the clock resumes at the equivalent time under the new grace. With five minutes that is 12:14, and
 // the clock stands still until the watermark catches up. With no grace it is 12:09, and the watermark closes the
@@ -60,8 +57,6 @@ type EventClock struct {
 	wall *run.Clock
 }
 
-const clockRowSize = 3 * TimestampSize
-
 // NewEventClock returns a clock that keeps its time under a key of a store. The operator must call Open and Flush.
 func NewEventClock(i *run.Instance, n *graph.Node, store plan.Store, key []byte) EventClock {
 	c := EventClock{Lag: i.LagOf(n), Bounds: i.BoundsOf(n), i: i, node: n, store: store, Key: key}
@@ -79,20 +74,17 @@ func NewEventClock(i *run.Instance, n *graph.Node, store plan.Store, key []byte)
 	return c
 }
 
-// ClockRow is the decoded row of an [EventClock].
-type ClockRow struct{ Actual, Closed, Cutoff int64 }
-
 // ReadClockRow reads a clock's row from a store. If there is none, all times are plan.NoTime.
-func ReadClockRow(store plan.Store, key []byte) (_ ClockRow, found bool, err error) {
-	row, found, err := store.Get(nil, key)
-	if found && err == nil && len(row) != clockRowSize {
-		err = fmt.Errorf("the clock row of a store has %d bytes, want %d", len(row), clockRowSize)
-	}
+func ReadClockRow(store plan.Store, key []byte) (_ statekey.ClockRow, found bool, err error) {
+	value, found, err := store.Get(nil, key)
 	if err != nil || !found {
-		return ClockRow{plan.NoTime, plan.NoTime, plan.NoTime}, false, err
+		return statekey.ClockRow{Actual: plan.NoTime, Closed: plan.NoTime, Cutoff: plan.NoTime}, false, err
 	}
-	number := func(n int) int64 { return int64(binary.BigEndian.Uint64(row[n*TimestampSize:])) }
-	return ClockRow{Actual: number(0), Closed: number(1), Cutoff: number(2)}, true, nil
+	row, ok := statekey.DecodeClockRow(value)
+	if !ok {
+		return row, false, fmt.Errorf("the clock row of a store is damaged: it has %d bytes", len(value))
+	}
+	return row, true, nil
 }
 
 // Open reads the row.
@@ -260,11 +252,8 @@ func (c *EventClock) Flush() error {
 	if c.node.KeepsClosed && !c.i.HasBackfill(c.node) {
 		c.cutoff = max(c.cutoff, min(c.Actual-c.Retention, c.i.IncompleteUntil(c.node)))
 	}
-	row := make([]byte, 0, clockRowSize)
-	for _, number := range [...]int64{c.Actual, c.Time - c.grace, c.cutoff} {
-		row = binary.BigEndian.AppendUint64(row, uint64(number))
-	}
-	return run.Broken(c.i, c.node.Name, c.store.Put(c.Key, row, c.FirstKept()))
+	row := statekey.ClockRow{Actual: c.Actual, Closed: c.Time - c.grace, Cutoff: c.cutoff}
+	return run.Broken(c.i, c.node.Name, c.store.Put(c.Key, row.Encode(), c.FirstKept()))
 }
 
 // Arrived records that a record has reached the operator, so that it is not idle.
