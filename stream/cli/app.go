@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -92,7 +93,7 @@ To remove an app for good, reset it, and then delete its group and the topics AP
 
 // resetApp resets an app. Unless yes is set, it first does a dry run, and asks the user to confirm any warnings.
 func resetApp(ctx context.Context, s *command.Session, cfg stream.Config, options admin.ResetOptions, yes bool) error {
-	asked := false
+	var confirmed []string
 	if !options.DryRun && !yes {
 		dry := options
 		dry.DryRun = true
@@ -100,16 +101,16 @@ func resetApp(ctx context.Context, s *command.Session, cfg stream.Config, option
 		if err != nil {
 			return err
 		}
-		if err := confirm(ctx, s, report.Warnings(), "Reset the app?", "reset the app anyway"); err != nil {
+		confirmed = report.Warnings()
+		if err := confirm(ctx, s, confirmed, "Reset the app?", "reset the app anyway"); err != nil {
 			return err
 		}
-		asked = len(report.Warnings()) > 0
 	}
 	report, err := admin.Reset(ctx, cfg, options)
 	if err != nil {
 		return err
 	}
-	return s.Print(report, func(w io.Writer) { printReset(w, report, options.DryRun, !asked) })
+	return s.Print(report, func(w io.Writer) { printReset(w, report, options.DryRun, confirmed) })
 }
 
 // resetOptions parses the value of --to.
@@ -126,7 +127,7 @@ func resetOptions(to string, now time.Time) (options admin.ResetOptions, err err
 	return options, err
 }
 
-func printReset(w io.Writer, report *admin.ResetReport, dryRun, withWarnings bool) {
+func printReset(w io.Writer, report *admin.ResetReport, dryRun bool, confirmed []string) {
 	command.Row(w, "INPUT", "PARTITION", "FROM", "TO")
 	for _, in := range report.Inputs {
 		command.Row(w, in.Topic, in.Partition, command.Known(in.From), in.To)
@@ -143,9 +144,7 @@ func printReset(w io.Writer, report *admin.ResetReport, dryRun, withWarnings boo
 		command.Row(w, name)
 	}
 	fmt.Fprintln(w)
-	if withWarnings {
-		printWarnings(w, report.Warnings())
-	}
+	printWarnings(w, report.Warnings(), confirmed...)
 	fmt.Fprintln(w, result)
 }
 
@@ -204,9 +203,12 @@ func confirmRedrive(ctx context.Context, s *command.Session, app, topic string) 
 	return confirm(ctx, s, report.Warnings(), "Redrive the dead letters?", "redrive them anyway, or --discard to drop them")
 }
 
-func printWarnings(w io.Writer, warnings []string) {
+// printWarnings omits the warnings that the user has confirmed after a dry run. The real run can find more.
+func printWarnings(w io.Writer, warnings []string, confirmed ...string) {
 	for _, warning := range warnings {
-		fmt.Fprintln(w, "warning:", warning)
+		if !slices.Contains(confirmed, warning) {
+			fmt.Fprintln(w, "warning:", warning)
+		}
 	}
 }
 

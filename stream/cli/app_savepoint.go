@@ -129,22 +129,22 @@ If a restore is interrupted, run the command again. The app won't start until th
 				return err
 			}
 			options.Apps = append(options.Apps, exported...)
-			asked := 0
+			var confirmed []string
 			if !options.DryRun && !yes {
 				planned, err := admin.Restore(ctx, cfg, args[0], admin.RestoreOptions{Apps: options.Apps, DryRun: true})
 				if err != nil {
 					return err
 				}
-				if err := confirm(ctx, s, planned.Warnings, "Restore the app?", "restore the app anyway"); err != nil {
+				confirmed = planned.Warnings
+				if err := confirm(ctx, s, confirmed, "Restore the app?", "restore the app anyway"); err != nil {
 					return err
 				}
-				asked = len(planned.Warnings)
 			}
 			report, err := admin.Restore(ctx, cfg, args[0], options)
 			if err != nil {
 				return err
 			}
-			return s.Print(report, func(w io.Writer) { printRestore(w, report, options.DryRun, asked) })
+			return s.Print(report, func(w io.Writer) { printRestore(w, report, options.DryRun, confirmed) })
 		}),
 	}
 	cmd.Flags().StringSliceVar(&options.Apps, "app", nil, "`ID` of the app to roll back; for a move, list all of the savepoint's apps")
@@ -157,9 +157,7 @@ If a restore is interrupted, run the command again. The app won't start until th
 	return cmd
 }
 
-// printRestore prints a restore report. confirmed is the number of leading warnings to omit, because the user has
-// already seen them.
-func printRestore(w io.Writer, restored *report.Restore, dryRun bool, confirmed int) {
+func printRestore(w io.Writer, restored *report.Restore, dryRun bool, confirmed []string) {
 	if restored.Repeated {
 		fmt.Fprintln(w, "nothing was changed: this savepoint has been restored here before")
 		return
@@ -171,7 +169,7 @@ func printRestore(w io.Writer, restored *report.Restore, dryRun bool, confirmed 
 	for _, name := range restored.Mirrored {
 		fmt.Fprintf(w, "note: topic %s already contains the savepoint's records, and the app will resume at the verified position\n", name)
 	}
-	printWarnings(w, restored.Warnings[min(confirmed, len(restored.Warnings)):])
+	printWarnings(w, restored.Warnings, confirmed...)
 	if dryRun {
 		fmt.Fprintln(w, "nothing was changed")
 	} else {

@@ -181,6 +181,16 @@ func TestApp(t *testing.T) {
 	}
 }
 
+func TestResetPrintsTheWarningsThatWereNotConfirmed(t *testing.T) {
+	dryRun := &admin.ResetReport{Outputs: []string{"totals"}}
+	realRun := &admin.ResetReport{Outputs: dryRun.Outputs, Uncorrected: []string{"balances"}}
+	var out strings.Builder
+	printReset(&out, realRun, false, dryRun.Warnings())
+	if text := out.String(); strings.Contains(text, "totals") || !strings.Contains(text, "balances") {
+		t.Errorf("the reset prints\n%s", text)
+	}
+}
+
 func TestResetOptions(t *testing.T) {
 	now := time.UnixMilli(10_000_000)
 	for to, want := range map[string]admin.ResetOptions{
