@@ -190,7 +190,7 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe removed fields are ignored in the %s that still wait: %s", c.prefix, role, text), "")
 	case misreads || (addsField && !c.takesNewFields):
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
-			migrate.Noting("Previous is a copy of the previous type").Keeping())
+			migrate.Noting("Previous is a copy of the previous type; if its serde wasn't the default, use MigrateFrom").Keeping())
 	case text != "":
 		c.add(Safe, c.operator, "", fmt.Sprintf("%sthe type of its %s has changed, but can read what is stored: %s", c.prefix, role, text), "")
 	}
