@@ -4,13 +4,17 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink"
@@ -46,6 +50,14 @@ func archiving(target sink.Target[string, string]) *topology.Topology {
 // expectArchived checks the values in a directory's finished files.
 func (c *recorded) expectArchived(dir string, want ...string) {
 	c.t.Helper()
+	if values := c.archived(dir); !slices.Equal(values, want) {
+		c.t.Errorf("%s has %q, want %q", dir, values, want)
+	}
+}
+
+// archived returns the sorted values in the finished files of the directories that match a pattern.
+func (c *recorded) archived(dir string) []string {
+	c.t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "*.jsonl"))
 	c.must(err)
 	var values []string
@@ -59,9 +71,7 @@ func (c *recorded) expectArchived(dir string, want ...string) {
 		}
 	}
 	slices.Sort(values)
-	if !slices.Equal(values, want) {
-		c.t.Errorf("%s has %q, want %q", dir, values, want)
-	}
+	return values
 }
 
 // leaveUnfinished archives the input, but doesn't finish the files. A script must learn that from the exit status.
@@ -138,14 +148,49 @@ func (l losesAnswer) Write(ctx context.Context, b sink.Batch[string, string]) er
 	return ctx.Err()
 }
 
+// leaveInFlight stops the app as soon as the archive has stored a batch.
+func (c *recorded) leaveInFlight(ctx context.Context, dir string) {
+	ctx, stop := context.WithCancel(ctx)
+	target := losesAnswer{failsToClose{archive.To[string, string](dir).(archiveTarget)}, stop}
+	_, _, _ = c.run(ctx, archiving(target)) // fails, as a killed process would
+	c.awaitMarkers()
+}
+
+// Each deploy points the archive at one of three directories, which it may have used before, and ends in one of three ways.
+func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
+	for seed := range slow.Rounds[uint64](1, 24) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			c := newRecorded(t)
+			random := rand.New(rand.NewPCG(seed, 0))
+			parent := t.TempDir()
+			var written []string
+			const deploys = 8
+			for n := 1; n <= deploys; n++ {
+				written = append(written, strconv.Itoa(n))
+				c.write("in", true, fmt.Sprint("1 a ", n))
+				dir := filepath.Join(parent, strconv.Itoa(random.IntN(3)))
+				switch ending := random.IntN(3); {
+				case ending == 0 || n == deploys:
+					t.Log("stops cleanly in", dir)
+					c.deploy(archiving(archive.To[string, string](dir)))
+				case ending == 1:
+					t.Log("leaves unfinished files in", dir)
+					c.leaveUnfinished(t.Context(), dir)
+				default:
+					t.Log("leaves a batch in flight in", dir)
+					c.leaveInFlight(t.Context(), dir)
+				}
+			}
+			c.expectArchived(filepath.Join(parent, "*"), written...)
+		})
+	}
+}
+
 func TestBatchInFlightAtAMoveIsArchivedOnce(t *testing.T) {
 	c := newRecorded(t)
 	first, second := t.TempDir(), t.TempDir()
 	c.write("in", true, "1 a 1")
-	ctx, stop := context.WithCancel(t.Context())
-	target := losesAnswer{failsToClose{archive.To[string, string](first).(archiveTarget)}, stop}
-	_, _, _ = c.run(ctx, archiving(target)) // fails, as a killed process would
-	c.awaitMarkers()
+	c.leaveInFlight(t.Context(), first)
 
 	c.write("in", true, "1 a 2")
 	c.deploy(archiving(archive.To[string, string](second)))
@@ -181,6 +226,32 @@ func TestArchiveDoesNotMoveInTheUpgradeFromV02(t *testing.T) {
 	c.deploy(archiving(archive.To[string, string](second)))
 	c.expectArchived(first, "1", "2", "3")
 	c.expectArchived(second, "4")
+}
+
+func TestArchiveMovesOnFromALocationThatCannotBeRead(t *testing.T) {
+	c := newRecorded(t)
+	first, second := filepath.Join(t.TempDir(), "first"), t.TempDir()
+	c.write("in", true, "1 a 1")
+	c.deploy(archiving(archive.To[string, string](first)))
+	c.must(os.RemoveAll(first))
+	c.must(os.Symlink(first, first)) // a loop, which not even root can read
+
+	c.write("in", true, "1 a 2")
+	ctx, stop := context.WithCancel(t.Context())
+	p := program.New("app", archiving(archive.To[string, string](second)))
+	p.Args = []string{"--bootstrap", c.addr, "--data-dir", c.dir, "--http", ""}
+	p.Stderr = stopsAt{"start once with --accept-lost-records", stop}
+	c.must(p.Run(ctx))
+	c.awaitMarkers()
+	c.expectArchived(second)
+
+	c.write("in", true, "1 a 3")
+	_, _, err := c.run(t.Context(), archiving(archive.To[string, string](second)), "--until-end", "--accept-lost-records") // follow the advice
+	c.must(err)
+	c.awaitMarkers()
+	c.write("in", true, "1 a 4")
+	c.deploy(archiving(archive.To[string, string](second)))
+	c.expectArchived(second, "2", "3", "4")
 }
 
 // stopsAt is a log that stops the program once it has a text.
