@@ -145,7 +145,7 @@ func (w *Watcher) watchedTopics(n int) []string {
 	switch reported := w.reported.Load(); {
 	case n == 0, w.misses():
 		return w.cfg.Topics.Names()
-	case reported == w.sum.Load():
+	case reported != 0 && reported == w.sum.Load(): // our sum is also 0 until a check has succeeded
 		return nil
 	case reported != 0, n%seldom == 0, len(w.cfg.Topics.Layout().Tasks) <= few:
 		return w.cfg.Topics.Names()
