@@ -458,6 +458,33 @@ func TestFromRetainedJoinsAgainstAllRowsOfAKeptTable(t *testing.T) {
 	r.awaitRows(r.rows, map[string]string{"shop": "1Rome!2Rome!"})
 }
 
+// Both sides of the join come from one table, so the compiler copies the right side. The rebuild computes both sides from the
+// retained input, as it would without that copy.
+func TestFromRetainedRebuildsAJoinWithACopiedTable(t *testing.T) {
+	r := newRebuilding(t)
+	program := func(f func(string) string, version topology.VersionOption) *topology.Plan {
+		return planOf(t, func(from func(string) texts) {
+			left := from(r.in).GroupByKey().Reduce("left", concatenate)
+			right := left.Stream().MapValues(f).ToTable("right", version)
+			left.JoinForeign("joined", right, func(v string) string { return v[:1] }, concatenate, version).To(textTopic(r.rows))
+		})
+	}
+	first := program(strings.ToLower, topology.Version(1))
+	r.produce(r.in, row("old", "a", minute(0)))
+	r.run(first)
+	r.deleteAllRecords(r.in)
+	r.produce(r.in, row("a", "b", minute(1)), row("b", "a", minute(2)))
+	r.run(first)
+	r.awaitRows(r.rows, map[string]string{"old": "ab", "a": "ba", "b": "ab"})
+
+	next := program(strings.ToUpper, topology.Version(2).FromRetained())
+	r.run(next)
+	r.awaitRows(r.rows, map[string]string{"old": "", "a": "bA", "b": "aB"})
+	r.produce(r.in, row("old", "!", minute(3)))
+	r.run(next)
+	r.awaitRows(r.rows, map[string]string{"old": "a!B", "a": "bA", "b": "aB"})
+}
+
 func TestKeptTableGrowsDuringARebuild(t *testing.T) {
 	slow.Test(t)
 	r := newRebuilding(t)

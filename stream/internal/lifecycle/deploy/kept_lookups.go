@@ -40,7 +40,10 @@ func (c *comparison) keptLookups(last []string) (tables []*ManifestOperator, fou
 			tables = append(tables, o)
 			return nil
 		}
-		lookups = append(lookups, o.Inputs[len(o.senders()):]...)
+		// A join of tables receives the rows of both sides, even if the compiler also gives it a copy to look up.
+		if receivesAllRows := o.Emits == prop.Rows || o.Emits == prop.Changes; !receivesAllRows {
+			lookups = append(lookups, o.Inputs[len(o.senders()):]...)
+		}
 		return c.new.dependencies(o)
 	})
 	isLoaded := func(o *ManifestOperator) bool { return slices.Contains(tables, o) }
