@@ -41,8 +41,8 @@ func (l *life) discardDeadLetters() {
 			discard(l.topic(id))
 		}
 	}
-	if l.whole.Editable {
-		discard(l.prefix + generate.Malformed)
+	if topic := l.prefix + generate.Malformed; slices.Contains(l.granted, "write "+topic) { // unless all sources skip such records
+		discard(topic)
 	}
 }
 
