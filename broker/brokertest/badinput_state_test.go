@@ -229,7 +229,9 @@ func joinOf(group, member string) *kmsg.ConsumerGroupHeartbeatRequest {
 }
 
 func joinConsumerGroup(a *attack) {
-	a.start(append(sized([]string{"group.consumer.max.size=5"}, nil), fewGroupPartitions))
+	// The members send no heartbeats, and on a busy machine the first ones would expire before the group is full.
+	longSessions := []string{"group.consumer.session.timeout.ms=1800000", "group.consumer.max.session.timeout.ms=1800000"}
+	a.start(slices.Concat(sized([]string{"group.consumer.max.size=5"}, nil), longSessions, []string{fewGroupPartitions}))
 	a.awaitGroups()
 	from := a.dialEach()
 	a.measureLimit(sized(10, 12_000), kerr.GroupMaxSizeReached, func(n int) int16 {
