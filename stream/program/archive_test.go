@@ -14,11 +14,14 @@ import (
 	"strings"
 	"testing"
 
+	parquetgo "github.com/parquet-go/parquet-go"
+
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink"
 	"github.com/leatlog/leat/topology/sink/archive"
+	"github.com/leatlog/leat/topology/sink/archive/parquet"
 )
 
 // archiveTarget has the methods of an archive that the app uses in these tests.
@@ -75,9 +78,9 @@ func (c *recorded) archived(dir string) []string {
 }
 
 // leaveUnfinished archives the input, but doesn't finish the files. A script must learn that from the exit status.
-func (c *recorded) leaveUnfinished(ctx context.Context, dir string) {
+func (c *recorded) leaveUnfinished(ctx context.Context, dir string, options ...archive.Option) {
 	c.t.Helper()
-	target := failsToClose{archive.To[string, string](dir).(archiveTarget)}
+	target := failsToClose{archive.To[string, string](dir, options...).(archiveTarget)}
 	if _, _, err := c.run(ctx, archiving(target), "--until-end"); !errors.Is(err, errNotFinished) {
 		c.t.Errorf("--until-end returns %v", err)
 	}
@@ -252,6 +255,52 @@ func TestArchiveMovesOnFromALocationThatCannotBeRead(t *testing.T) {
 	c.write("in", true, "1 a 4")
 	c.deploy(archiving(archive.To[string, string](second)))
 	c.expectArchived(second, "2", "3", "4")
+}
+
+func TestArchiveGoesBackFromParquetAfterAKill(t *testing.T) {
+	c := newRecorded(t)
+	dir := t.TempDir()
+	c.write("in", true, "1 a 1")
+	c.leaveUnfinished(t.Context(), dir, parquet.Format())
+
+	c.write("in", true, "1 a 2")
+	ctx, stop := context.WithCancel(t.Context())
+	p := program.New("app", archiving(archive.To[string, string](dir)))
+	p.Args = []string{"--bootstrap", c.addr, "--data-dir", c.dir, "--http", ""}
+	p.Stderr = stopsAt{"run the previous program with --drain", stop}
+	t.Log(p.Run(ctx))
+	c.awaitMarkers()
+	c.expectArchived(dir)
+
+	_, _, err := c.run(t.Context(), archiving(archive.To[string, string](dir, parquet.Format())), "--drain") // follow the advice
+	c.must(err)
+	c.awaitMarkers()
+	c.write("in", true, "1 a 3")
+	c.deploy(archiving(archive.To[string, string](dir)))
+
+	// The format of the second record depends on whether the refused program had read it.
+	if got := append(c.archivedAsParquet(dir), c.archived(dir)...); !slices.Equal(got, []string{"1", "2", "3"}) {
+		t.Errorf("the files have %q", got)
+	}
+}
+
+// archivedAsParquet returns the sorted values in a directory's Parquet files.
+func (c *recorded) archivedAsParquet(dir string) []string {
+	c.t.Helper()
+	names, err := filepath.Glob(filepath.Join(dir, "*.parquet"))
+	c.must(err)
+	var values []string
+	for _, name := range names {
+		rows, err := parquetgo.ReadFile[struct {
+			Value *string `parquet:"value"`
+		}](name)
+		c.must(err)
+		for _, row := range rows {
+			values = append(values, *row.Value)
+		}
+	}
+	slices.Sort(values)
+	return values
 }
 
 // stopsAt is a log that stops the program once it has a text.
