@@ -93,6 +93,38 @@ func moving[V any](t *testing.T, in string) *topology.Plan {
 	return p
 }
 
+// JSON isn't the default serde of an int64, so only MigrateFrom can read the record that waits for the sink.
+func TestSinkMigratesFromAnotherSerde(t *testing.T) {
+	t.Parallel()
+	type payment struct{ Amount int64 }
+	c := newCluster(t)
+	in := c.topic("in", 1)
+	old := c.start(delivering(t, in, new(sinktest.Target[string, int64])), nil)
+	old.reach(stream.Running)
+	old.stopped()
+	c.produce(c.prefix+"app-db-sink", row("k", "7", 1))
+
+	target := new(sinktest.Target[string, payment])
+	convert := func(amount int64) payment { return payment{amount} }
+	c.refusal(delivering(t, in, target), "if its serde wasn't the default, use MigrateFrom")
+	c.refusal(delivering(t, in, target, topology.Migrate(2, convert)), "pass the previous serde to MigrateFrom(2, ...)")
+	c.start(delivering(t, in, target, topology.MigrateFrom(2, serde.JSON[int64](), convert)), nil)
+	await.True(t, "the target has the record", func() bool { return len(target.Records()) > 0 })
+	if got := target.Records()[0].Value; got != (payment{7}) {
+		t.Errorf("the target has %+v", got)
+	}
+}
+
+func delivering[V any](t *testing.T, in string, target *sinktest.Target[string, V], options ...topology.SerdeOption) *topology.Plan {
+	top := topology.New()
+	top.From(topology.NewTopic(in, serde.String, serde.JSON[V]())).ToSink("db", target, options...)
+	p, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
 // A redrive converts the dead letter of a sink if it is from before a migration, and only then.
 func TestRedriveAfterAMigration(t *testing.T) {
 	t.Parallel()
