@@ -241,7 +241,7 @@ func (a *archive) Close() error {
 		})
 	}
 	if group.Wait() != nil {
-		return fmt.Errorf("archive %s has unfinished files (%w): start the app again to finish them", a.location, context.Cause(ctx))
+		return fmt.Errorf("archive %s has unfinished files, which the app will try to finish when it starts again: %w", a.location, context.Cause(ctx))
 	}
 	return nil
 }

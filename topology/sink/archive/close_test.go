@@ -99,7 +99,7 @@ func TestCloseGivesUpOnSilence(t *testing.T) {
 			left.Store(answers)
 			began := time.Now()
 			err := to.Close()
-			if took := time.Since(began); err == nil || !strings.Contains(err.Error(), "start the app again") || took > 16*time.Second {
+			if took := time.Since(began); err == nil || !strings.Contains(err.Error(), "when it starts again") || took > 16*time.Second {
 				t.Errorf("after %d answers and %v, Close returns %v", answers, took, err)
 			}
 			time.Sleep(time.Hour) // let the abandoned requests time out
