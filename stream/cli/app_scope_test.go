@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -261,6 +262,7 @@ func (c *securedShop) checkRemedyForAForgedPlan() {
 
 // An administrator moves an app by following the refusals.
 func TestMoveBetweenSecuredClusters(t *testing.T) {
+	slow.Test(t)
 	t.Parallel()
 	old := newSecuredShop(t, "prefix")
 	old.populate()

@@ -161,6 +161,7 @@ func (c *recorded) leaveInFlight(ctx context.Context, dir string) {
 
 // Each deploy points the archive at one of three directories, which it may have used before, and ends in one of three ways.
 func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
+	slow.Test(t)
 	for seed := range slow.Rounds[uint64](1, 24) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			c := newRecorded(t)

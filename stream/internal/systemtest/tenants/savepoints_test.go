@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/secured"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/report"
@@ -85,6 +86,7 @@ func checkSharedSavepoints(t *testing.T, template string, forgeries []forgery) (
 }
 
 func TestSavepoints(t *testing.T) {
+	slow.Test(t)
 	template := newTemplate(t)
 	for name, f := range map[string]forgery{
 		"a vault as an input":          add(inputOf(tenant), vaultOf("ledger")),
