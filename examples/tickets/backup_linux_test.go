@@ -151,7 +151,7 @@ func newDisaster(t *testing.T) *disaster {
 // buildLeat builds the leat command, and returns its path.
 func buildLeat(t *testing.T) string {
 	leat := filepath.Join(t.TempDir(), "leat")
-	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", leat, "../..").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", leat, "github.com/leatlog/leat").CombinedOutput(); err != nil {
 		t.Fatalf("build leat: %v\n%s", err, out)
 	}
 	return leat
