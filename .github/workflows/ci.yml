@@ -24,5 +24,8 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: .go-version
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       # Root can install kcat, and run brokers in network namespaces of their own.
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/run

@@ -12,17 +12,20 @@ permissions:
 
 jobs:
   suites:
-    runs-on: ubuntu-latest # it has Maven and Python
+    runs-on: ubuntu-latest # it has Maven
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with:
           go-version-file: .go-version
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       - uses: actions/setup-java@v4
         with:
           distribution: temurin
-          java-version: 21
+          java-version: 25
           cache: maven
       - run: sudo apt-get update -q && sudo apt-get install -y -q kcat postgresql
       - run: .ci/compatibility

@@ -19,6 +19,13 @@ jobs:
       - uses: actions/setup-go@v5
         with:
           go-version-file: .go-version
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
       - run: sudo apt-get update -q && sudo apt-get install -y -q kcat postgresql pgbouncer prometheus nats-server
       # Root can run brokers in network namespaces of their own.
       - run: sudo --preserve-env=CI,HOME env "PATH=$PATH" .ci/proof

@@ -26,7 +26,7 @@ var appModules = []string{
 	// Metrics and logs.
 	"github.com/prometheus/client_golang", "github.com/prometheus/client_model", "github.com/prometheus/common", "github.com/prometheus/procfs",
 	"github.com/beorn7/perks", "github.com/munnerz/goautoneg", "github.com/rs/zerolog", "github.com/mattn/go-colorable", "github.com/mattn/go-isatty",
-	"golang.org/x/sync", "golang.org/x/sys",
+	"github.com/pandatix/go-abnf", "golang.org/x/sync", "golang.org/x/sys",
 }
 
 // optionalPackages lists the packages that a minimal app must not link, including their subpackages. text/template is

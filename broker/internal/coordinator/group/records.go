@@ -193,13 +193,9 @@ func ReadOffset(r coordinator.Record) (groupID string, p metadata.TopicPartition
 	if err := wire.OffsetCommitValue.Decode(r.Value, &value); err != nil {
 		return "", p, nil, fmt.Errorf("%w: offset of group %q: %w", ErrBadRecord, groupID, err)
 	}
-	o := Offset{Offset: value.Offset, LeaderEpoch: value.LeaderEpoch, Metadata: value.Metadata, CommitTimestamp: value.CommitTimestamp, ExpireTimestamp: -1}
-	o.TopicID = value.TopicID
-	if value.Version < 3 {
-		o.LeaderEpoch = -1
-	}
-	if value.Version == 1 {
-		o.ExpireTimestamp = value.ExpireTimestamp
+	o := Offset{
+		Offset: value.Offset, LeaderEpoch: value.LeaderEpoch, Metadata: value.Metadata, TopicID: value.TopicID,
+		CommitTimestamp: value.CommitTimestamp, ExpireTimestamp: value.ExpireTimestamp,
 	}
 	return groupID, p, &o, nil
 }
