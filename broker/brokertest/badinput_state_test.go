@@ -92,6 +92,13 @@ func storeBadNames(a *attack) {
 			a.send(c, beat, 1)
 			a.send(c, &kmsg.ApiVersionsRequest{ClientSoftwareName: name, ClientSoftwareVersion: name}, 3)
 			a.send(c, &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: name}}}, 7)
+			// The error messages of these responses repeat the name, and must still fit into a string.
+			unknown := "?" + name[1:]
+			a.send(c, &kmsg.DescribeGroupsRequest{Groups: []string{unknown}}, 6)
+			a.send(c, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{unknown}}, 1)
+			a.send(c, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: name}}}, 0)
+			resources := []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: name}}
+			a.send(c, &kmsg.DescribeConfigsRequest{Resources: resources}, 4)
 		}
 		if _, err := c.request(commitOf(strings.Repeat("x", 32768), "bystander"), 8); err == nil {
 			a.t.Error("a name that no record can hold got an answer")

@@ -35,10 +35,10 @@ func describeUserSCRAMCredentials(h *Handler, _ *wire.Request, body *kmsg.Descri
 		case asked[user] > 1:
 			r.CredentialInfos = nil
 			r.ErrorCode = kerr.DuplicateResource.Code
-			r.ErrorMessage = new("Cannot describe SCRAM credentials for the same user twice in a single request: " + user)
+			r.ErrorMessage = wire.Messagef("Cannot describe SCRAM credentials for the same user twice in a single request: %s", user)
 		case r.CredentialInfos == nil:
 			r.ErrorCode = kerr.ResourceNotFound.Code
-			r.ErrorMessage = new("Attempt to describe a user credential that does not exist: " + user)
+			r.ErrorMessage = wire.Messagef("Attempt to describe a user credential that does not exist: %s", user)
 		}
 		response.Results = append(response.Results, r)
 	}

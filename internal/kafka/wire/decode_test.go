@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"runtime/metrics"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -131,6 +132,15 @@ func TestResponseOfAnotherVersionIsRefused(t *testing.T) {
 	response := kmsg.NewPtrMetadataResponse()
 	response.SetVersion(6)
 	out, err := AppendResponse([]byte("x"), &Request{Header: Header{Key: 3, Version: 5}, Body: request}, &Response{Body: response})
+	if !errors.Is(err, ErrEncode) || string(out) != "x" {
+		t.Fatalf("%v %q", err, out)
+	}
+}
+
+func TestResponseWithTooLongAStringIsRefused(t *testing.T) {
+	request := &Request{Header: Header{Key: 3}, Body: &kmsg.MetadataRequest{}}
+	response := &kmsg.MetadataResponse{Brokers: []kmsg.MetadataResponseBroker{{Host: strings.Repeat("x", 32768)}}}
+	out, err := AppendResponse([]byte("x"), request, &Response{Body: response})
 	if !errors.Is(err, ErrEncode) || string(out) != "x" {
 		t.Fatalf("%v %q", err, out)
 	}

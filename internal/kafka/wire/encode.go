@@ -31,7 +31,11 @@ func AppendResponse(dst []byte, request *Request, r *Response) ([]byte, error) {
 		if request.ThrottleMillis > 0 {
 			raiseThrottle(r.Body, request.ThrottleMillis)
 		}
-		dst = r.Body.AppendTo(dst)
+		encoded := r.Body.AppendTo(dst)
+		if encoded == nil {
+			return dst[:start], fmt.Errorf("%w: %s %w", ErrEncode, Name(request.Key), errLongString)
+		}
+		dst = encoded
 	}
 	for i := range r.Chunks {
 		size += r.Chunks[i].Len()

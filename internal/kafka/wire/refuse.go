@@ -2,6 +2,7 @@ package wire
 
 import (
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
@@ -74,8 +75,15 @@ func refuseItems(list reflect.Type, name string, request reflect.Value, err *ker
 // Errorf returns a copy of err with a custom description, which is sent to the client as the error message.
 func Errorf(err *kerr.Error, format string, args ...any) *kerr.Error {
 	described := *err
-	described.Description = fmt.Sprintf(format, args...)
+	described.Description = *Messagef(format, args...)
 	return &described
+}
+
+// Messagef formats an error message, and cuts it to the longest string that a response can hold. Use it, or [Errorf], for
+// every message that quotes a request.
+func Messagef(format string, args ...any) *string {
+	text := fmt.Sprintf(format, args...)
+	return new(text[:min(len(text), math.MaxInt16)])
 }
 
 // ErrorOf returns a response's error, or nil. If the response has only per-item error codes, it uses the first item's.

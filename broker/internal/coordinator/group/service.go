@@ -143,8 +143,7 @@ func (s *Service) DescribeGroups(r *kmsg.DescribeGroupsRequest, respond func(*km
 			if r.Version < 6 {
 				one.ErrorCode = 0
 			} else {
-				message := "Group " + id + " not found."
-				one.ErrorMessage = &message
+				one.ErrorMessage = wire.Messagef("Group %s not found.", id)
 			}
 		}
 		out.Groups = append(out.Groups, one)

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/broker/internal/workqueue"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/kafka/wire"
 )
 
 func (s *Service) ConsumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, clientID, clientHost string, describable Describable, respond func(*kmsg.ConsumerGroupHeartbeatResponse)) {
@@ -42,8 +43,7 @@ func (s *Service) ConsumerGroupDescribe(r *kmsg.ConsumerGroupDescribeRequest, re
 			}
 			one.Group = id
 			if err == kerr.GroupIDNotFound {
-				message := "Group " + id + " is not a consumer group."
-				one.ErrorMessage = &message
+				one.ErrorMessage = wire.Messagef("Group %s is not a consumer group.", id)
 			}
 			each(func() { out.Groups[i] = one })
 		}
