@@ -1,6 +1,7 @@
 package handler
 
 import (
+	"fmt"
 	"runtime/debug"
 	"sync"
 
@@ -66,7 +67,7 @@ func (w *workers) run() {
 func (w *workers) do(j job) {
 	defer func() {
 		if v := recover(); v != nil {
-			w.logger.Error().Interface("panic", v).Bytes("stack", debug.Stack()).
+			w.logger.Error().Str("panic", fmt.Sprint(v)).Bytes("stack", debug.Stack()).
 				Msg("handler panicked, closing the connection: please report this")
 			j.respond(wire.Response{Close: true})
 		}

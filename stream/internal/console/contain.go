@@ -2,6 +2,7 @@ package console
 
 import (
 	"errors"
+	"fmt"
 	"runtime/debug"
 )
 
@@ -12,7 +13,7 @@ var errPanic = errors.New("the console has a bug: please report the panic in its
 func (c *Console) contain(load func() error) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
-			c.cfg.Logger.Error().Interface("panic", v).Bytes("stack", debug.Stack()).Msg("panic in the console: please report this")
+			c.cfg.Logger.Error().Str("panic", fmt.Sprint(v)).Bytes("stack", debug.Stack()).Msg("panic in the console: please report this")
 			err = errPanic
 		}
 	}()

@@ -224,7 +224,7 @@ func (c *conn) handOver() {
 // survive recovers from a panic that a request caused, and closes the connection.
 func (c *conn) survive(what string) {
 	if v := recover(); v != nil {
-		c.logger.Error().Interface("panic", v).Bytes("stack", debug.Stack()).Msg(what + ", closing the connection: please report this")
+		c.logger.Error().Str("panic", fmt.Sprint(v)).Bytes("stack", debug.Stack()).Msg(what + ", closing the connection: please report this")
 		c.close(errPanic)
 	}
 }
