@@ -27,6 +27,7 @@ jobs:
           distribution: temurin
           java-version: 25
           cache: maven
+      - uses: mamba-org/setup-micromamba@v2
       - run: sudo apt-get update -q && sudo apt-get install -y -q kcat postgresql
       - run: .ci/compatibility
       - uses: actions/upload-artifact@v4
