@@ -44,6 +44,8 @@ func (b *AddressBook) Witness(other peer.Identity, lineage peer.Lineage) (outdat
 type voterClaim struct {
 	Replica quorum.Replica `json:"replica"`
 	End     int64          `json:"end"`
+	// DeniedIn is the generation of the node that denies the claim. Leat 0.2 doesn't set it.
+	DeniedIn *metadata.Generation `json:"denied_in,omitempty"`
 }
 
 // CheckVote asks the other nodes whether the quorum removed this voter in its absence, and fails the node
@@ -57,7 +59,7 @@ func (m *Membership) CheckVote() {
 		}
 		for _, x := range m.members() {
 			if x.Cluster == o.Cluster && x.Node != o.Node {
-				m.send(x.Name, envelope{Claim: &voterClaim{quorum.Replica{Node: o.Node, Directory: o.Directory}, s.End}})
+				m.send(x.Name, envelope{Claim: &voterClaim{Replica: quorum.Replica{Node: o.Node, Directory: o.Directory}, End: s.End}})
 			}
 		}
 	})
@@ -69,14 +71,21 @@ func (m *Membership) checkClaim(from string, c *voterClaim) {
 	if n := m.node.Load(); n != nil {
 		n.Quorum.Status(func(s quorum.Status) {
 			if s.End > c.End && !s.Has(c.Replica) {
+				c.DeniedIn = n.Log.Generation()
 				m.send(from, envelope{Denied: c})
 			}
 		})
 	}
 }
 
+// denied fails this node if the denied claim is its own. A quorum recovery removes voters too, but may need another remedy.
 func (m *Membership) denied(c *voterClaim) {
-	if o := m.Outcome(); o != nil && o.Directory == c.Replica.Directory {
-		m.cfg.Fatal(fmt.Errorf("%w: the cluster has removed it from the metadata quorum, or replaced it with another directory of this node", quorum.ErrOutdated))
+	if o := m.Outcome(); o == nil || o.Directory != c.Replica.Directory {
+		return
 	}
+	if n := m.node.Load(); n != nil && n.Log.CompareGeneration(c.DeniedIn) < 0 {
+		m.cfg.Fatal(ErrOldGeneration)
+		return
+	}
+	m.cfg.Fatal(fmt.Errorf("%w: the cluster has removed it from the metadata quorum, or replaced it with another directory of this node", quorum.ErrOutdated))
 }
