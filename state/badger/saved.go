@@ -90,6 +90,7 @@ func appendSegments(dir string, sum *fileSum, buffer *rowtable.Table, n, next ui
 	for ; n < next && sum.size < largestBufferFile; n++ {
 		segment := buffer.Segment(n)
 		header := uint32(len(segment))
+		//lint:ignore SA1019 S2 is part of the format of these files, and its successor would be another module in every app
 		compressed = s2.Encode(compressed[:cap(compressed)], segment)
 		if len(compressed) < len(segment) {
 			segment = compressed

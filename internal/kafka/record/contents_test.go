@@ -98,7 +98,8 @@ func TestUnpack(t *testing.T) {
 	lz4, snappy := events(CodecLZ4, 100), events(CodecSnappy, 100)
 	for name, b := range map[string]Batch{
 		"two frames of LZ4": slices.Concat(lz4, lz4.Records()),
-		"S2 as snappy":      slices.Concat(snappy[:HeaderSize], s2.Encode(nil, bytes.Repeat([]byte("abcd"), 10_000))),
+		//lint:ignore SA1019 the test needs S2, and not its successor
+		"S2 as snappy": slices.Concat(snappy[:HeaderSize], s2.Encode(nil, bytes.Repeat([]byte("abcd"), 10_000))),
 	} {
 		if _, err := b.Unpack(buffer, 1<<20); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
