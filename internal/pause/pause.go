@@ -10,10 +10,8 @@ import (
 
 // For waits for d, or until ctx ends. It reports whether the time has passed.
 func For(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false

@@ -253,10 +253,8 @@ func (c *Client) closedOr(err error) error {
 
 // sleep waits for d. It returns false early if ctx is done or the client is closed.
 func (c *Client) sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return true
 	case <-ctx.Done():
 		return false

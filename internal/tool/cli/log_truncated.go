@@ -48,13 +48,12 @@ func openTruncated(dir string) (*truncatedLog, error) {
 	if err != nil || filepath.Base(filepath.Dir(filepath.Dir(dir))) != "truncated" {
 		return nil, err
 	}
-	name := filepath.Base(dir)
-	dash := strings.LastIndexByte(name, '-')
-	index, err := strconv.ParseInt(name[dash+1:], 10, 32)
-	if dash <= 0 || err != nil {
+	topic, number, _ := strings.CutLast(filepath.Base(dir), "-")
+	index, err := strconv.ParseInt(number, 10, 32)
+	if topic == "" || err != nil {
 		return nil, fmt.Errorf("%s is not a partition: name a directory such as leat-data/truncated/TIME/orders-0", dir)
 	}
-	t := &truncatedLog{dir: dir, partition: client.Partition{Topic: name[:dash], Partition: int32(index)}, first: -1,
+	t := &truncatedLog{dir: dir, partition: client.Partition{Topic: topic, Partition: int32(index)}, first: -1,
 		committed: map[int64]bool{}, firstOutcome: map[int64]bool{}}
 	_, err = os.Stat(filepath.Join(dir, "partition.metadata"))
 	t.wholeLog = err == nil

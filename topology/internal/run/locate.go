@@ -104,17 +104,16 @@ func (n *node) pastForwards() *node {
 // arguments. The runtime marks a possibly inaccurate value with "?". parseFrame accepts such values, because the
 // runtime often marks accurate ones too.
 func parseFrame(line string) (function string, args []uint64) {
-	open := strings.LastIndexByte(line, '(')
-	if open < 0 {
+	function, list, isCall := strings.CutLast(line, "(")
+	if !isCall {
 		return "", nil
 	}
-	for text := range strings.SplitSeq(strings.TrimSuffix(line[open+1:], ")"), ", ") {
+	for text := range strings.SplitSeq(strings.TrimSuffix(list, ")"), ", ") {
 		arg, err := strconv.ParseUint(strings.TrimSuffix(text, "?"), 0, 64)
 		if err != nil {
 			break
 		}
 		args = append(args, arg)
 	}
-	function = line[:open]
 	return function[strings.LastIndexByte(function, '/')+1:], args
 }

@@ -152,15 +152,12 @@ func open(env *Env, dir string, cfg Config) (*Log, error) {
 
 // parseLogDir splits <topic>-<partition>.
 func parseLogDir(name string) (topic string, partition int32, ok bool) {
-	i := strings.LastIndexByte(name, '-')
-	if i <= 0 {
+	topic, number, _ := strings.CutLast(name, "-")
+	n, err := strconv.ParseInt(number, 10, 32)
+	if err != nil || topic == "" || logDirName(topic, int32(n)) != name {
 		return "", 0, false
 	}
-	n, err := strconv.ParseInt(name[i+1:], 10, 32)
-	if err != nil || n < 0 || strconv.FormatInt(n, 10) != name[i+1:] {
-		return "", 0, false
-	}
-	return name[:i], int32(n), true
+	return topic, int32(n), true
 }
 
 func (l *Log) path(name string) string { return path.Join(l.dir, name) }

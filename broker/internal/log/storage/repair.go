@@ -88,7 +88,7 @@ func Repair(env Env, root, name string, options RepairOptions) (result Repaired,
 	// Refuse to leave holes if the log has other replicas. It does if it appears in the high watermark checkpoint, which
 	// lists only replicated logs.
 	if len(result.Missing) > 0 && !options.AcceptLoss && slices.ContainsFunc(d.ReadCommitted(), func(c Committed) bool {
-		return fmt.Sprintf("%s-%d", c.Topic, c.Partition) == name
+		return logDirName(c.Topic, c.Partition) == name
 	}) {
 		return result, ErrOthersMayHaveIt
 	}
