@@ -10,12 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	parquetgo "github.com/parquet-go/parquet-go"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -29,7 +30,7 @@ type archiveTarget interface {
 	sink.Target[string, string]
 	sink.Lister
 	Location() string
-	Leave(context.Context, string, sink.Partition) (int64, error)
+	Leave(context.Context, string, sink.Partition) error
 }
 
 // failsToClose is an archive that doesn't finish its files, as if its process were killed.
@@ -58,7 +59,7 @@ func (c *recorded) expectArchived(dir string, want ...string) {
 	}
 }
 
-// archived returns the sorted values in the finished files of the directories that match a pattern.
+// archived returns the sorted values in the finished files of a directory.
 func (c *recorded) archived(dir string) []string {
 	c.t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "*.jsonl"))
@@ -126,14 +127,15 @@ func TestArchiveIsMovedAndRemoved(t *testing.T) {
 	c.expectArchived(first, "1", "3", "4")
 	archiveNext("5", first)
 
-	// A directory that is moved with its positions continues. One that has lost them isn't mistaken for a new location.
+	// A directory that is moved with its positions continues. One that has lost them isn't mistaken for a new location,
+	// so it receives the records since the last move again.
 	moved := filepath.Join(t.TempDir(), "moved")
 	c.must(os.Rename(first, moved))
 	archiveNext("6", moved)
 	c.expectArchived(moved, "1", "3", "4", "5", "6")
 	c.must(os.RemoveAll(moved))
 	archiveNext("7", moved)
-	c.expectArchived(moved, "3", "4", "5", "6", "7")
+	c.expectArchived(moved, "6", "7")
 }
 
 // losesAnswer is an archive whose first batch is stored, although the app never learns that.
@@ -159,35 +161,117 @@ func (c *recorded) leaveInFlight(ctx context.Context, dir string) {
 	c.awaitMarkers()
 }
 
-// Each deploy points the archive at one of three directories, which it may have used before, and ends in one of three ways.
+// Each deploy points the archive at a directory that is new, was used before, or is an outdated copy of another one. It
+// receives a record in only one of its two partitions, and ends in one of three ways.
 func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
 	slow.Test(t)
 	for seed := range slow.Rounds[uint64](1, 24) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			c := newRecorded(t)
 			random := rand.New(rand.NewPCG(seed, 0))
-			parent := t.TempDir()
+			dirs := []string{t.TempDir(), t.TempDir()}
 			var written []string
-			const deploys = 8
-			for n := 1; n <= deploys; n++ {
-				written = append(written, strconv.Itoa(n))
-				c.write("in", true, fmt.Sprint("1 a ", n))
-				dir := filepath.Join(parent, strconv.Itoa(random.IntN(3)))
-				switch ending := random.IntN(3); {
-				case ending == 0 || n == deploys:
+			archiveNext := func(key string) {
+				written = append(written, fmt.Sprintf("%02d", len(written)))
+				c.write("in", true, "1 "+key+" "+written[len(written)-1])
+			}
+			for range 7 {
+				archiveNext(keysOfBothPartitions[random.IntN(2)])
+				dir := dirs[random.IntN(len(dirs))]
+				switch random.IntN(3) {
+				case 0:
 					t.Log("stops cleanly in", dir)
 					c.deploy(archiving(archive.To[string, string](dir)))
-				case ending == 1:
+				case 1:
 					t.Log("leaves unfinished files in", dir)
 					c.leaveUnfinished(t.Context(), dir)
 				default:
 					t.Log("leaves a batch in flight in", dir)
 					c.leaveInFlight(t.Context(), dir)
 				}
+				if random.IntN(3) == 0 {
+					dirs = append(dirs, c.copyOf(dir))
+					t.Log("is copied to", dirs[len(dirs)-1])
+				}
 			}
-			c.expectArchived(filepath.Join(parent, "*"), written...)
+			for _, key := range keysOfBothPartitions {
+				archiveNext(key)
+			}
+			c.deploy(archiving(archive.To[string, string](dirs[random.IntN(len(dirs))])))
+			c.expectArchived(c.gather(dirs...), written...)
 		})
 	}
+}
+
+// keysOfBothPartitions has a key for each of a topic's two partitions.
+var keysOfBothPartitions = []string{"a", "d"}
+
+// copyOf copies an archive with its positions and unfinished files.
+func (c *recorded) copyOf(dir string) string {
+	copied := c.t.TempDir()
+	c.must(os.CopyFS(copied, os.DirFS(dir)))
+	return copied
+}
+
+// gather moves the finished files into one directory, where a file replaces any other with the same name.
+func (c *recorded) gather(dirs ...string) string {
+	all := c.t.TempDir()
+	for _, dir := range dirs {
+		names, err := filepath.Glob(filepath.Join(dir, "*.jsonl"))
+		c.must(err)
+		for _, name := range names {
+			c.must(os.Rename(name, filepath.Join(all, filepath.Base(name))))
+		}
+	}
+	return all
+}
+
+func TestArchiveMovesToItsOutdatedCopy(t *testing.T) {
+	c := newRecorded(t)
+	first := t.TempDir()
+	c.write("in", true, "1 a 1")
+	c.deploy(archiving(archive.To[string, string](first)))
+	second := c.copyOf(first)
+	c.write("in", true, "1 a 2")
+	c.leaveUnfinished(t.Context(), first)
+
+	c.write("in", true, "1 a 3")
+	c.deploy(archiving(archive.To[string, string](second)))
+	c.expectArchived(first, "1", "2")
+	c.expectArchived(second, "1", "3")
+}
+
+// opened is an archive that stops the app once the writer of a partition has opened it and checks its position again.
+type opened struct {
+	archiveTarget
+	partition int32
+	calls     *atomic.Int32
+	stop      func()
+}
+
+func (o opened) Position(ctx context.Context, p sink.Partition) (int64, error) {
+	if p.Number == o.partition && o.calls.Add(1) == 3 {
+		o.stop()
+	}
+	return o.archiveTarget.Position(ctx, p)
+}
+
+func TestMoveIsRolledBackBeforeARecordArrives(t *testing.T) {
+	c := newRecorded(t)
+	first, second := t.TempDir(), t.TempDir()
+	c.write("in", true, "1 a 1")
+	c.deploy(archiving(archive.To[string, string](first)))
+
+	ctx, stop := context.WithCancel(t.Context())
+	idle := opened{archive.To[string, string](second).(archiveTarget), client.PartitionOf([]byte("a"), 2), new(atomic.Int32), stop}
+	_, _, err := c.run(ctx, archiving(idle))
+	c.must(err)
+	c.awaitMarkers()
+
+	c.write("in", true, "1 a 2")
+	c.deploy(archiving(archive.To[string, string](first)))
+	c.expectArchived(first, "1", "2")
+	c.expectArchived(second)
 }
 
 func TestBatchInFlightAtAMoveIsArchivedOnce(t *testing.T) {

@@ -333,28 +333,72 @@ func TestShortenedFileOfV02IsAnError(t *testing.T) {
 	}
 }
 
-// The previous process has read the checkpoint and stored its chunk, but commits only after its partition has moved.
-func TestLeavingFencesABatchInFlight(t *testing.T) {
-	ctx, previous := t.Context(), t.TempDir()
-	old := newTarget(previous)
-	must(t, errors.Join(old.Write(ctx, numbers(0, 2)), old.Close()))
-	p := old.partition(first)
-	read, err := p.load(ctx)
+// leaveFor moves the partition to another directory, and returns a target there with its position.
+func leaveFor(t *testing.T, previous, dir string) (target[string, int64], int64) {
+	t.Helper()
+	next := newTarget(dir)
+	must(t, next.Leave(t.Context(), previous, first))
+	position, err := next.Position(t.Context(), first)
 	must(t, err)
+	return next, position
+}
 
-	position, err := newTarget(t.TempDir()).Leave(ctx, previous, first)
-	if position != 2 || err != nil {
-		t.Errorf("the position is %d, %v", position, err)
+// The previous process is suspended before each step of a write in turn, and wakes up after its partition has moved.
+func TestLeavingFencesABatchInFlight(t *testing.T) {
+	for suspendAt, wasSuspended := 1, true; wasSuspended; suspendAt++ {
+		ctx, previous, dir := t.Context(), t.TempDir(), t.TempDir()
+		steps := math.MinInt
+		var position int64
+		old := destinations["directory"](previous, func() error {
+			if steps++; steps == suspendAt {
+				_, position = leaveFor(t, previous, dir)
+			}
+			return nil
+		})
+		must(t, old.Write(ctx, numbers(0, 2)))
+		steps = 0
+		err := old.Write(ctx, numbers(2, 4))
+		wasSuspended = steps >= suspendAt
+		if err != nil && !errors.Is(err, sink.ErrFenced) {
+			t.Fatal(err)
+		}
+		must(t, old.Close())
+		if got := valuesIn(t, take(t, previous)); wasSuspended && !slices.Equal(got, allNumbers[:position]) {
+			t.Errorf("step %d: the new location continues at %d, but the previous one has %v", suspendAt, position, got)
+		}
 	}
-	if err := p.commit(ctx, read, emptyAt(4)); !errors.Is(err, sink.ErrFenced) {
-		t.Errorf("the late commit returns %v", err)
+}
+
+// A team copies the archive while the app runs, deploys the new location, and then copies the remaining finished files.
+func TestLeavingForAnOutdatedCopy(t *testing.T) {
+	ctx, previous, dir := t.Context(), t.TempDir(), t.TempDir()
+	old := newTarget(previous)
+	must(t, old.Write(ctx, numbers(0, 2)))
+	must(t, os.CopyFS(dir, os.DirFS(previous)))
+	must(t, old.Write(ctx, numbers(2, 4)))
+
+	next, position := leaveFor(t, previous, dir)
+	must(t, next.Close())
+	there, here := valuesIn(t, take(t, previous)), valuesIn(t, take(t, dir))
+	if position != 4 || !slices.Equal(there, allNumbers[:4]) || len(here) > 0 {
+		t.Errorf("the position is %d, the previous location has %v, and the new one %v", position, there, here)
+	}
+	expectNoObjects(t, dir)
+}
+
+func TestLeavingForAnotherNameOfTheSameDirectory(t *testing.T) {
+	dir := t.TempDir()
+	must(t, newTarget(dir).Write(t.Context(), numbers(0, 2)))
+	_, position := leaveFor(t, dir, dir+"/.")
+	if got := valuesIn(t, take(t, dir)); position != 2 || !slices.Equal(got, allNumbers[:2]) {
+		t.Errorf("the position is %d, and the files have %v", position, got)
 	}
 }
 
 func TestLeavingDoesNotRecreateTheLocation(t *testing.T) {
 	gone := filepath.Join(t.TempDir(), "gone")
-	position, err := newTarget(t.TempDir()).Leave(t.Context(), gone, first)
-	if _, missing := os.Stat(gone); position != 0 || err != nil || missing == nil {
-		t.Errorf("the position is %d, %v, and Stat returns %v", position, err, missing)
+	_, position := leaveFor(t, gone, t.TempDir())
+	if _, missing := os.Stat(gone); position != 0 || missing == nil {
+		t.Errorf("the position is %d, and Stat returns %v", position, missing)
 	}
 }

@@ -20,7 +20,8 @@ type checkpoint struct {
 	assembled bool
 	// size counts the bytes of the chunks' parts.
 	size int64
-	// began is when the first chunk was written, in milliseconds since the Unix epoch.
+	// began is when the first chunk was written, in milliseconds since the Unix epoch. In an empty checkpoint, it only
+	// serves to make the checkpoint differ from the previous one; see [partition.leave].
 	began int64
 }
 

@@ -96,7 +96,7 @@ func (p *partition) write(ctx context.Context, from, to int64, folders map[strin
 	if err != nil {
 		return err
 	}
-	if current.position != from {
+	if current.position != from || current != p.own { // after [partition.leave], the position is still the same
 		return sink.ErrFenced
 	}
 	next := current
@@ -158,8 +158,8 @@ func (p *partition) close(ctx context.Context) error {
 	return err
 }
 
-// leave finishes another process's files. It then changes the checkpoint, so that a batch which that process is still writing
-// can't be committed.
+// leave finishes another process's files. It then changes the checkpoint, so that the other process can't commit a batch
+// until it has asked for the position again. The app only writes after that if it still owns the partition.
 func (p *partition) leave(ctx context.Context) error {
 	current, err := p.finishIf(ctx, func(checkpoint) bool { return true })
 	if err != nil {
@@ -168,6 +168,19 @@ func (p *partition) leave(ctx context.Context) error {
 	next := current
 	next.began++
 	return p.commit(ctx, current, next)
+}
+
+// skipTo advances the checkpoint to the position in another location, which has the earlier records in finished files. If
+// this location is an outdated copy of the other one, skipTo discards the unfinished records, which would otherwise repeat.
+func (p *partition) skipTo(ctx context.Context, position int64) error {
+	current, err := p.load(ctx)
+	if err != nil || current.position >= position {
+		return err
+	}
+	if err := p.commit(ctx, current, emptyAt(position)); err != nil {
+		return err
+	}
+	return p.sweep(ctx, p.own)
 }
 
 func (p *partition) load(ctx context.Context) (checkpoint, error) {

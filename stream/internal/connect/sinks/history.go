@@ -69,6 +69,10 @@ var errOvertaken = errors.New("the partition's previous owner was still writing"
 // If followsRestore is set, the operator has already accepted that the target is ahead.
 func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (position int64, err error) {
 	w.id = sink.Partition{Topic: w.partition.Topic, TopicID: w.metadata.ID(), Number: w.partition.Partition}
+	previous, err := w.leavePrevious(ctx)
+	if err != nil {
+		return 0, err
+	}
 	if position, err = w.stored(ctx); err != nil || w.inGroup {
 		return position, err
 	}
@@ -77,11 +81,11 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 	} else if now != w.metadata {
 		return 0, errOvertaken
 	}
-	if next, relocated, err := w.relocate(ctx, position); err != nil {
+	if moved, err := w.hasMoved(previous, position); err != nil {
 		return 0, err
-	} else if relocated {
-		w.branch(next, checkpoint.SinkPosition{})
-		return next, w.checkOthers(ctx, true) // the sink may have written to this location before
+	} else if moved {
+		w.branch(max(position, w.committed), checkpoint.SinkPosition{})
+		return w.metadata.Begin, w.checkOthers(ctx, true) // the sink may have written to this location before
 	}
 	if err := w.checkOthers(ctx, followsRestore); err != nil {
 		return 0, err

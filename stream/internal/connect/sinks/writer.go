@@ -221,6 +221,9 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 		w.round = nil
 	}
 	position, err := w.findPosition(ctx)
+	if err == nil && w.Target.Location != "" {
+		err = plantopic.Write(ctx, w.cfg.Client, w.cfg.App, w.locationKey(), []byte(w.Target.Location), w.cfg.Now())
+	}
 	if err != nil {
 		return topic, err
 	}
@@ -229,10 +232,7 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 	w.repeat = repeat{until: w.metadata.Order.Sending}
 	w.opened = true
 	w.beyondEnd = false
-	if err := w.commit(ctx); err != nil || w.Target.Location == "" {
-		return topic, err
-	}
-	return topic, plantopic.Write(ctx, w.cfg.Client, w.cfg.App, w.locationKey(), []byte(w.Target.Location), w.cfg.Now())
+	return topic, w.commit(ctx)
 }
 
 // stored returns the position that the target has.
@@ -289,6 +289,10 @@ func (w *writer) check(ctx context.Context) error {
 		return fmt.Errorf("the position in the target has changed from %d to %d", expected, position)
 	}
 	w.trim(ctx)
+	if position < w.metadata.Limit {
+		// The next batch is already announced. If this process has lost the partition, it must learn that before it writes.
+		return w.commit(ctx)
+	}
 	return nil
 }
 
