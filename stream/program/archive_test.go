@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -29,8 +30,9 @@ import (
 type archiveTarget interface {
 	sink.Target[string, string]
 	sink.Lister
+	io.Closer
 	Location() string
-	Leave(context.Context, string, sink.Partition) error
+	Leave(context.Context, string, sink.Partition, int64) (int64, error)
 }
 
 // failsToClose is an archive that doesn't finish its files, as if its process were killed.
@@ -190,7 +192,8 @@ func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
 					c.leaveInFlight(t.Context(), dir)
 				}
 				if random.IntN(3) == 0 {
-					dirs = append(dirs, c.copyOf(dir))
+					dirs = append(dirs, t.TempDir())
+					c.copyOver(dir, dirs[len(dirs)-1])
 					t.Log("is copied to", dirs[len(dirs)-1])
 				}
 			}
@@ -206,13 +209,6 @@ func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
 // keysOfBothPartitions has a key for each of a topic's two partitions.
 var keysOfBothPartitions = []string{"a", "d"}
 
-// copyOf copies an archive with its positions and unfinished files.
-func (c *recorded) copyOf(dir string) string {
-	copied := c.t.TempDir()
-	c.must(os.CopyFS(copied, os.DirFS(dir)))
-	return copied
-}
-
 // gather moves the finished files into one directory, where a file replaces any other with the same name.
 func (c *recorded) gather(dirs ...string) string {
 	all := c.t.TempDir()
@@ -226,19 +222,79 @@ func (c *recorded) gather(dirs ...string) string {
 	return all
 }
 
-func TestArchiveMovesToItsOutdatedCopy(t *testing.T) {
-	c := newRecorded(t)
-	first := t.TempDir()
-	c.write("in", true, "1 a 1")
-	c.deploy(archiving(archive.To[string, string](first)))
-	second := c.copyOf(first)
-	c.write("in", true, "1 a 2")
-	c.leaveUnfinished(t.Context(), first)
+// copyOver copies an archive as "cp -a" does, which leaves the destination's other files alone.
+func (c *recorded) copyOver(from, to string) {
+	c.t.Helper()
+	if out, err := exec.Command("cp", "-a", from+"/.", to).CombinedOutput(); err != nil {
+		c.t.Fatalf("cp: %v: %s", err, out)
+	}
+}
 
-	c.write("in", true, "1 a 3")
+// observed is an archive that tells the test when it has stored some records.
+type observed struct {
+	archiveTarget
+	afterBatch func()
+}
+
+func (o observed) Write(ctx context.Context, b sink.Batch[string, string]) error {
+	err := o.archiveTarget.Write(ctx, b)
+	if err == nil && len(b.Records) > 0 {
+		o.afterBatch()
+	}
+	return err
+}
+
+// Teams copy the whole archive while the app runs, and again after the move, although they should leave out ".open".
+func TestArchiveMovesToItsOutdatedCopy(t *testing.T) {
+	for name, beforeTheMove := range map[string]func(c *recorded, first, second string){
+		"as it is":     func(*recorded, string, string) {},
+		"copied twice": (*recorded).copyOver,
+		"incomplete": func(c *recorded, _, second string) {
+			chunks, err := filepath.Glob(filepath.Join(second, ".open", "*", "0*"))
+			c.must(err)
+			c.must(os.Remove(chunks[0]))
+		},
+		"the original is emptied": func(c *recorded, first, _ string) { c.must(os.RemoveAll(filepath.Join(first, ".open"))) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecorded(t)
+			first, second := t.TempDir(), t.TempDir()
+			ctx, stop := context.WithCancel(t.Context())
+			batches := 0
+			c.write("in", true, "1 a 1")
+			_, _, err := c.run(ctx, archiving(observed{archive.To[string, string](first).(archiveTarget), func() {
+				batches++
+				if batches > 1 {
+					stop()
+					return
+				}
+				c.copyOver(first, second)
+				c.write("in", true, "1 a 2")
+			}}))
+			c.must(err)
+			c.awaitMarkers()
+
+			beforeTheMove(c, first, second)
+			for _, value := range []string{"3", "4"} {
+				c.write("in", true, "1 a "+value)
+				c.deploy(archiving(archive.To[string, string](second)))
+				c.copyOver(first, second)
+			}
+			c.expectArchived(second, "1", "2", "3", "4")
+		})
+	}
+}
+
+func TestRenamedDirectoryIsFinishedAfterAKill(t *testing.T) {
+	c := newRecorded(t)
+	first, second := t.TempDir(), filepath.Join(t.TempDir(), "second")
+	c.write("in", true, "1 a 1")
+	c.leaveInFlight(t.Context(), first)
+	c.must(os.Rename(first, second))
+
+	c.write("in", true, "1 a 2")
 	c.deploy(archiving(archive.To[string, string](second)))
-	c.expectArchived(first, "1", "2")
-	c.expectArchived(second, "1", "3")
+	c.expectArchived(second, "1", "2")
 }
 
 // opened is an archive that stops the app once the writer of a partition has opened it and checks its position again.

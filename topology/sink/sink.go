@@ -35,10 +35,11 @@ var (
 //   - Close() error: the app calls it on shutdown, waits for it, and fails if it fails.
 //   - Destination() string: lets a deploy notice when the sink is pointed somewhere else. Return a stable name
 //     without credentials, such as `table "totals"`.
-//   - Location() string, together with Leave(ctx context.Context, previous string, p Partition) error: use them instead
-//     of Destination if the target keeps its positions among its files. If the location has changed, the app first calls
-//     Leave. It must finish the partition's files in the previous location, make writes that are in flight there fail, and
-//     advance Position to the position there. The app then continues with the next record, under a new TopicID.
+//   - Location() string, together with Leave(ctx context.Context, location string, p Partition, atLeast int64) (int64, error):
+//     use them instead of Destination if the target keeps its positions among its files. After a change of location, the
+//     app calls Leave, and then continues with the next record under a new TopicID. Leave must return the partition's
+//     position in the given location, or 0 if there is none. Unless that position is below atLeast, it must first finish the
+//     partition's files there, and make any write in flight fail.
 //   - Interval() time.Duration: once a partition has caught up, the app waits this long between its batches. Use it if
 //     each Write has a price. A backlog is delivered without waiting.
 type Target[K, V any] interface {

@@ -158,24 +158,20 @@ func (a *archive) Validate() error { return a.invalid }
 // Location lets the app notice when a deploy points the archive somewhere else.
 func (a *archive) Location() string { return a.location }
 
-// Leave finishes a partition's files in the location to which it was written before, and takes over its position from there. It
-// does nothing if that location doesn't have the partition, for example because the directory was moved.
-func (a *archive) Leave(ctx context.Context, previous string, id sink.Partition) error {
-	store, err := openStore(previous, 0)
+// Leave finishes a partition's files in a location and returns its position there, as [sink.Target] describes.
+func (a *archive) Leave(ctx context.Context, location string, id sink.Partition, atLeast int64) (int64, error) {
+	store, err := openStore(location, 0)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	former := &archive{location: previous, format: a.format, store: store, finishers: a.finishers, partitions: map[sink.Partition]*partition{}}
+	former := &archive{location: location, format: a.format, store: store, finishers: a.finishers, partitions: map[sink.Partition]*partition{}}
 	ids, err := former.TopicIDs(ctx, id)
 	if err != nil || !slices.Contains(ids, id.TopicID) {
-		return err
+		return 0, err
 	}
-	there, here := former.partition(id), a.partition(id)
-	last, err := there.call(ctx, func() error { return there.leave(ctx) })
-	if err == nil {
-		_, err = here.call(ctx, func() error { return here.skipTo(ctx, last.position) })
-	}
-	return err
+	p := former.partition(id)
+	last, err := p.call(ctx, func() error { return p.leave(ctx, atLeast) })
+	return last.position, err
 }
 
 // Interval tells the app how long to collect records for a batch.

@@ -333,25 +333,24 @@ func TestShortenedFileOfV02IsAnError(t *testing.T) {
 	}
 }
 
-// leaveFor moves the partition to another directory, and returns a target there with its position.
-func leaveFor(t *testing.T, previous, dir string) (target[string, int64], int64) {
+// leave ends the partition in a directory on behalf of a target elsewhere, and returns the position.
+func leave(t *testing.T, dir string, atLeast int64) int64 {
 	t.Helper()
-	next := newTarget(dir)
-	must(t, next.Leave(t.Context(), previous, first))
-	position, err := next.Position(t.Context(), first)
+	position, err := newTarget(t.TempDir()).Leave(t.Context(), dir, first, atLeast)
 	must(t, err)
-	return next, position
+	return position
 }
 
 // The previous process is suspended before each step of a write in turn, and wakes up after its partition has moved.
 func TestLeavingFencesABatchInFlight(t *testing.T) {
 	for suspendAt, wasSuspended := 1, true; wasSuspended; suspendAt++ {
-		ctx, previous, dir := t.Context(), t.TempDir(), t.TempDir()
+		ctx, previous := t.Context(), t.TempDir()
 		steps := math.MinInt
 		var position int64
 		old := destinations["directory"](previous, func() error {
-			if steps++; steps == suspendAt {
-				_, position = leaveFor(t, previous, dir)
+			steps++
+			if steps == suspendAt {
+				position = leave(t, previous, 0)
 			}
 			return nil
 		})
@@ -369,35 +368,22 @@ func TestLeavingFencesABatchInFlight(t *testing.T) {
 	}
 }
 
-// A team copies the archive while the app runs, deploys the new location, and then copies the remaining finished files.
-func TestLeavingForAnOutdatedCopy(t *testing.T) {
-	ctx, previous, dir := t.Context(), t.TempDir(), t.TempDir()
-	old := newTarget(previous)
-	must(t, old.Write(ctx, numbers(0, 2)))
-	must(t, os.CopyFS(dir, os.DirFS(previous)))
-	must(t, old.Write(ctx, numbers(2, 4)))
-
-	next, position := leaveFor(t, previous, dir)
-	must(t, next.Close())
-	there, here := valuesIn(t, take(t, previous)), valuesIn(t, take(t, dir))
-	if position != 4 || !slices.Equal(there, allNumbers[:4]) || len(here) > 0 {
-		t.Errorf("the position is %d, the previous location has %v, and the new one %v", position, there, here)
-	}
-	expectNoObjects(t, dir)
-}
-
-func TestLeavingForAnotherNameOfTheSameDirectory(t *testing.T) {
+func TestLeavingDoesNotFinishAnOutdatedCopy(t *testing.T) {
 	dir := t.TempDir()
 	must(t, newTarget(dir).Write(t.Context(), numbers(0, 2)))
-	_, position := leaveFor(t, dir, dir+"/.")
-	if got := valuesIn(t, take(t, dir)); position != 2 || !slices.Equal(got, allNumbers[:2]) {
-		t.Errorf("the position is %d, and the files have %v", position, got)
+	position := leave(t, dir, 3)
+	if files := take(t, dir); position != 2 || len(files) > 0 {
+		t.Errorf("the position is %d, and the files are %q", position, files)
+	}
+	leave(t, dir, 2)
+	if got := valuesIn(t, take(t, dir)); !slices.Equal(got, allNumbers[:2]) {
+		t.Errorf("the files have %v", got)
 	}
 }
 
 func TestLeavingDoesNotRecreateTheLocation(t *testing.T) {
 	gone := filepath.Join(t.TempDir(), "gone")
-	_, position := leaveFor(t, gone, t.TempDir())
+	position := leave(t, gone, 0)
 	if _, missing := os.Stat(gone); position != 0 || missing == nil {
 		t.Errorf("the position is %d, and Stat returns %v", position, missing)
 	}

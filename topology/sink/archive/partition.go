@@ -158,29 +158,16 @@ func (p *partition) close(ctx context.Context) error {
 	return err
 }
 
-// leave finishes another process's files. It then changes the checkpoint, so that the other process can't commit a batch
-// until it has asked for the position again. The app only writes after that if it still owns the partition.
-func (p *partition) leave(ctx context.Context) error {
-	current, err := p.finishIf(ctx, func(checkpoint) bool { return true })
+// leave finishes another process's files, if they reach the position atLeast. It then changes the checkpoint, so that the other process
+// can't commit a batch until it has asked for the position again. The app only writes after that if it still owns the partition.
+func (p *partition) leave(ctx context.Context, atLeast int64) error {
+	current, err := p.finishIf(ctx, func(c checkpoint) bool { return c.position >= atLeast })
 	if err != nil {
 		return err
 	}
 	next := current
 	next.began++
 	return p.commit(ctx, current, next)
-}
-
-// skipTo advances the checkpoint to the position in another location, which has the earlier records in finished files. If
-// this location is an outdated copy of the other one, skipTo discards the unfinished records, which would otherwise repeat.
-func (p *partition) skipTo(ctx context.Context, position int64) error {
-	current, err := p.load(ctx)
-	if err != nil || current.position >= position {
-		return err
-	}
-	if err := p.commit(ctx, current, emptyAt(position)); err != nil {
-		return err
-	}
-	return p.sweep(ctx, p.own)
 }
 
 func (p *partition) load(ctx context.Context) (checkpoint, error) {

@@ -69,11 +69,8 @@ var errOvertaken = errors.New("the partition's previous owner was still writing"
 // If followsRestore is set, the operator has already accepted that the target is ahead.
 func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (position int64, err error) {
 	w.id = sink.Partition{Topic: w.partition.Topic, TopicID: w.metadata.ID(), Number: w.partition.Partition}
-	previous, err := w.leavePrevious(ctx)
-	if err != nil {
-		return 0, err
-	}
-	if position, err = w.stored(ctx); err != nil || w.inGroup {
+	position, moved, err := w.locate(ctx)
+	if err != nil || w.inGroup {
 		return position, err
 	}
 	if _, now, err := w.readCommitted(ctx, w.topic); err != nil {
@@ -81,11 +78,9 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 	} else if now != w.metadata {
 		return 0, errOvertaken
 	}
-	if moved, err := w.hasMoved(previous, position); err != nil {
-		return 0, err
-	} else if moved {
-		w.branch(max(position, w.committed), checkpoint.SinkPosition{})
-		return w.metadata.Begin, w.checkOthers(ctx, true) // the sink may have written to this location before
+	if clusterIsBehind := position > max(w.metadata.Limit, w.committed); moved && !clusterIsBehind {
+		w.branch(position, checkpoint.SinkPosition{})
+		return position, w.checkOthers(ctx, true) // the sink may have written to this location before
 	}
 	if err := w.checkOthers(ctx, followsRestore); err != nil {
 		return 0, err
@@ -173,7 +168,7 @@ func (w *writer) checkOthers(ctx context.Context, expectsOthers bool) error {
 	others := 0
 	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition}
 	for i := 0; i < len(ids) && err == nil; i++ {
-		if ids[i] == w.id.TopicID {
+		if ids[i] == w.id.TopicID || w.isElsewhere(ids[i]) {
 			continue
 		}
 		var position int64

@@ -13,58 +13,69 @@ import (
 //
 // Each of a partition's IDs is only ever written in one location, which a note in the plan topic names. The writer stores that
 // note before it commits the ID. A note's value never changes, so a suspended process can't replace it with an outdated one.
-// If the note names another location, the sink has moved, even if the current location has a position from a copy or from an
-// earlier visit. The writer then finishes the previous location, takes the position from there, and continues under a new ID.
+//
+//   - If the current ID belongs to another location, the sink has moved. The writer finishes the previous location, takes the
+//     position from there, and continues under a new ID.
+//   - Whatever the target holds under another location's ID is a copy, which may be outdated or incomplete. The writer ignores it,
+//     with the one exception in [writer.leave].
 
 var errUnknownLocation = errors.New("the location has none of the records that the sink has delivered, and Leat 0.2 didn't note where they went: " +
 	"upgrade with the previous directory, and change the location in a later deploy")
 
-const movedAnyway = "the sink continues in its new location without the previous one. If a process was killed, that location may have unfinished files"
+// locate returns the position under the partition's ID, and reports whether that ID belongs to another location. If the location
+// is the same but has no position, the target has lost its records, and must receive them again.
+func (w *writer) locate(ctx context.Context) (position int64, moved bool, err error) {
+	if w.Target.Location != "" {
+		w.locations, err = plantopic.ReadNotes(ctx, w.cfg.Client, w.cfg.App, w.locationKey(""))
+		if err != nil {
+			return 0, false, err
+		}
+	}
+	previous := w.locations[w.id.TopicID]
+	if w.isElsewhere(w.id.TopicID) {
+		position, err = w.leave(ctx, previous)
+	} else {
+		position, err = w.stored(ctx)
+		lacksAllRecords := position == w.metadata.Begin && position < min(w.committed, w.metadata.Limit)
+		if err != nil || previous == w.Target.Location || !lacksAllRecords {
+			return position, false, err
+		}
+		err = errUnknownLocation
+	}
+	if err != nil && !w.cfg.AcceptLostRecords {
+		return 0, false, fmt.Errorf("%w; to continue here with the next record regardless, start once with --accept-lost-records", err)
+	}
+	if err != nil || position < w.inTarget(w.committed) {
+		w.log.Warn().Err(err).Str("previous", previous).
+			Msg("the sink continues in its new location without the previous one. If a process was killed, that location may have unfinished files")
+	}
+	return max(position, w.committed), true, nil
+}
 
-// leavePrevious returns the location that is noted for the partition's ID, or "" if there is no note. If that is another
-// location, leavePrevious finishes the files there, and the target's position then includes their records.
-func (w *writer) leavePrevious(ctx context.Context) (previous string, err error) {
-	if w.Target.Location == "" {
-		return "", nil
-	}
-	note, err := plantopic.LastNote(ctx, w.cfg.Client, w.cfg.App, w.locationKey())
-	if err != nil || note.Value == "" || note.Value == w.Target.Location {
-		return note.Value, err
-	}
+// isElsewhere reports whether an ID belongs to another location than the target's.
+func (w *writer) isElsewhere(id string) bool {
+	return w.locations[id] != "" && w.locations[id] != w.Target.Location
+}
+
+// leave finishes the partition's files in a previous location, and returns the position there.
+//
+// If that location doesn't have the partition, its directory may have been renamed, or mounted under the new location's name. So
+// leave finishes the target's own files instead, unless they lack a delivered record, as those in an outdated copy do.
+func (w *writer) leave(ctx context.Context, previous string) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	if err := w.Target.Leave(ctx, note.Value, w.id); err != nil {
-		return note.Value, w.acceptUnfinished(fmt.Errorf("finish the files in the previous location %s: %w", note.Value, err))
+	position, err := w.Target.Leave(ctx, previous, w.id, 0)
+	if err == nil && position == 0 {
+		position, err = w.Target.Leave(ctx, w.Target.Location, w.id, w.committed)
 	}
-	return note.Value, nil
+	if err != nil {
+		return 0, fmt.Errorf("finish the files of the previous location %s: %w", previous, err)
+	}
+	return position, nil
 }
 
-// hasMoved reports whether the partition must continue under a new ID, because its records went to another location so far.
-// If the location is the same but has no position, the target has lost its records, and must receive them again.
-func (w *writer) hasMoved(previous string, position int64) (bool, error) {
-	lacksDelivered := position < min(w.committed, w.metadata.Limit)
-	switch {
-	case previous == w.Target.Location:
-		return false, nil
-	case position > w.metadata.Limit: // the cluster has lost records, which the caller reports
-		return false, nil
-	case previous == "" && position == w.metadata.Begin && lacksDelivered:
-		return true, w.acceptUnfinished(errUnknownLocation)
-	case previous != "" && lacksDelivered:
-		w.log.Warn().Str("previous", previous).Msg(movedAnyway)
-	}
-	return previous != "", nil
-}
-
-// acceptUnfinished logs why the previous location can't be finished if Config.AcceptLostRecords is set. Otherwise it returns the cause.
-func (w *writer) acceptUnfinished(cause error) error {
-	if !w.cfg.AcceptLostRecords {
-		return fmt.Errorf("%w; to continue here with the next record regardless, start once with --accept-lost-records", cause)
-	}
-	w.log.Warn().Err(cause).Msg(movedAnyway)
-	return nil
-}
-
-// locationKey identifies the note that says where the partition's current ID is written. The checkpoint can't hold the location,
+// locationKey identifies the note that says where one of the partition's IDs is written. The checkpoint can't hold the location,
 // because Leat 0.2 refuses unknown fields during a rolling upgrade.
-func (w *writer) locationKey() string { return fmt.Sprintf("%s/location/%s", w.cfg.App, w.id) }
+func (w *writer) locationKey(id string) string {
+	return fmt.Sprintf("%s/location/%s/%s", w.cfg.App, w.partition, id)
+}

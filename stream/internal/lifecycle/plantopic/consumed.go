@@ -28,7 +28,7 @@ func FirstConsumed(ctx context.Context, c *client.Client, app string, inputs []s
 	if err != nil {
 		return "", false, err
 	}
-	marks, err := readNotes(ctx, c, app, ConsumedKey(app, ""))
+	marks, err := ReadNotes(ctx, c, app, ConsumedKey(app, ""))
 	for _, name := range inputs {
 		switch consumed := marks[name]; {
 		case consumed == "" || topics[name] == nil:

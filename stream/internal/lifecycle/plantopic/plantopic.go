@@ -46,14 +46,14 @@ func readIfPresent(ctx context.Context, c *client.Client, app string, each func(
 	return topics[name], err
 }
 
-// readNotes returns the last value of each key with a prefix, by the rest of the key. A tombstone's value is "".
-func readNotes(ctx context.Context, c *client.Client, app, prefix string) (map[string]string, error) {
+// ReadNotes returns the last value of each key with a prefix, by the rest of the key. A tombstone's value is "".
+func ReadNotes(ctx context.Context, c *client.Client, app, prefix string) (map[string]string, error) {
 	notes := map[string]string{}
 	_, err := readIfPresent(ctx, c, app, collectNotes(prefix, notes))
 	return notes, err
 }
 
-// collectNotes returns a callback that fills notes as described at [readNotes]. It bounds their memory.
+// collectNotes returns a callback that fills notes as described at [ReadNotes]. It bounds their memory.
 func collectNotes(prefix string, notes map[string]string) func(*plan.Record) error {
 	const maxBytes, bytesPerNote = 32 << 20, 100
 	size := 0

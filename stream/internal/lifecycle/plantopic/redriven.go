@@ -30,7 +30,7 @@ func ReadRedriven(ctx context.Context, c *client.Client, app string) (map[string
 // RedrivenTopics returns the dead-letter topics that have redrive progress. Unlike [ReadRedriven], it doesn't wait for open
 // transactions, so a command can call it before it has fenced an interrupted one.
 func RedrivenTopics(ctx context.Context, c *client.Client, app string) ([]string, error) {
-	notes, err := readNotes(ctx, c, app, RedrivenKey(app, ""))
+	notes, err := ReadNotes(ctx, c, app, RedrivenKey(app, ""))
 	maps.DeleteFunc(notes, func(_, note string) bool { return note == "" }) // tombstones
 	return slices.Collect(maps.Keys(notes)), err
 }

@@ -66,7 +66,7 @@ func (s Skip) key(app string) string {
 
 // ReadSkips returns an app's skips, except those for topics that have since been deleted or recreated.
 func ReadSkips(ctx context.Context, c *client.Client, app string) (skips Skips, err error) {
-	notes, err := readNotes(ctx, c, app, skipPrefix(app))
+	notes, err := ReadNotes(ctx, c, app, skipPrefix(app))
 	for _, note := range notes {
 		var s Skip
 		if json.Unmarshal([]byte(note), &s) != nil { // a reset has revoked it
