@@ -61,6 +61,12 @@ type exportedPlan struct {
 	file  string
 }
 
+// keepPlanForAMove adds the current plan to l.formerPlans.
+func (l *life) keepPlanForAMove() {
+	built := l.build(l.program)
+	l.formerPlans = append(l.formerPlans, exportedPlan{built, l.export(built)})
+}
+
 // export writes the file that --plan=export would print, and returns its path.
 func (l *life) export(p *topology.Plan) string {
 	l.t.Helper()

@@ -59,6 +59,7 @@ func changeKeyedStream(l *life) {
 			branch.awaitRows(l, input)
 		}
 	}
+	l.keepPlanForAMove() // the output's store is retired, but not dropped
 	next := l.program
 	next.Extend = nil
 	l.must(l.deploy(next))

@@ -37,8 +37,8 @@ type life struct {
 	commands uint64
 	// vaults has the topics of the vaults that the app opens.
 	vaults []string
-	// withFormerEntities has the last plan with each entity that the app has removed.
-	withFormerEntities []exportedPlan
+	// formerPlans has the last plan with each entity or input that the app has removed, but whose topic a savepoint still includes.
+	formerPlans []exportedPlan
 	// kafka is the address of an Apache Kafka to which the app can move, or "". backsUp is set if brokers need a backup.
 	kafka   string
 	backsUp bool

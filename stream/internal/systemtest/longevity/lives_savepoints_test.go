@@ -148,7 +148,7 @@ func move(l *life) {
 	l.useCluster(l.kafka)
 	l.kafka = ""
 	l.grant(built, exported)
-	for _, former := range l.withFormerEntities { // their events move too, so the guide asks for this
+	for _, former := range l.formerPlans { // their topics move too, so the guide asks for this
 		l.grant(former.built, former.file)
 	}
 	l.restore(dir)

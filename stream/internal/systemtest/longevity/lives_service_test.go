@@ -99,8 +99,7 @@ func (s *serviceLife) deployBranch() {
 
 // removeBranch deploys the program without the branch, and prunes its topics.
 func (s *serviceLife) removeBranch() {
-	built := s.build(s.program)
-	s.withFormerEntities = append(s.withFormerEntities, exportedPlan{built, s.export(built)})
+	s.keepPlanForAMove()
 	next := s.program
 	next.Extend = func(top *topology.Topology) { top.Dropped(s.name + "-count") }
 	s.settings.Query.Listen = "off"
