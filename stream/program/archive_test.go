@@ -129,15 +129,47 @@ func TestArchiveIsMovedAndRemoved(t *testing.T) {
 	c.expectArchived(first, "1", "3", "4")
 	archiveNext("5", first)
 
-	// A directory that is moved with its positions continues. One that has lost them isn't mistaken for a new location,
-	// so it receives the records since the last move again.
+	// A directory that is moved with its positions continues.
 	moved := filepath.Join(t.TempDir(), "moved")
 	c.must(os.Rename(first, moved))
 	archiveNext("6", moved)
 	c.expectArchived(moved, "1", "3", "4", "5", "6")
-	c.must(os.RemoveAll(moved))
-	archiveNext("7", moved)
-	c.expectArchived(moved, "6", "7")
+}
+
+// runUntilAdvice runs the app until it logs a text.
+func (c *recorded) runUntilAdvice(target sink.Target[string, string], advice string) error {
+	ctx, stop := context.WithCancel(c.t.Context())
+	defer stop()
+	p := program.New("app", archiving(target))
+	p.Args = []string{"--bootstrap", c.addr, "--data-dir", c.dir, "--http", ""}
+	p.Stderr = stopsAt{advice, stop}
+	err := p.Run(ctx)
+	c.awaitMarkers()
+	return err
+}
+
+// The directory keeps its name and its finished files, as if it had been copied to a new disk without ".open".
+func TestArchiveWithoutItsPositionsRepeatsNothing(t *testing.T) {
+	c := newRecorded(t)
+	dir := t.TempDir()
+	private, original := filepath.Join(dir, ".open"), filepath.Join(t.TempDir(), ".open")
+	c.write("in", true, "1 a 1")
+	c.deploy(archiving(archive.To[string, string](dir)))
+	c.must(os.Rename(private, original))
+
+	c.write("in", true, "1 a 2")
+	c.must(c.runUntilAdvice(archive.To[string, string](dir), "replace its folder .open with the original"))
+	c.expectArchived(dir, "1")
+	c.must(errors.Join(os.RemoveAll(private), os.Rename(original, private))) // follow the advice
+	c.write("in", true, "1 a 3")
+	c.deploy(archiving(archive.To[string, string](dir)))
+	c.expectArchived(dir, "1", "2", "3")
+
+	c.must(os.RemoveAll(private))
+	c.write("in", true, "1 a 4")
+	_, _, err := c.run(t.Context(), archiving(archive.To[string, string](dir)), "--until-end", "--accept-lost-records") // the other advice
+	c.must(err)
+	c.expectArchived(dir, "1", "2", "3", "4")
 }
 
 // losesAnswer is an archive whose first batch is stored, although the app never learns that.
@@ -356,12 +388,7 @@ func TestArchiveDoesNotMoveInTheUpgradeFromV02(t *testing.T) {
 	c.deploy(archiving(withoutLocation{old, old.(io.Closer)}))
 
 	c.write("in", true, "1 a 2")
-	ctx, stop := context.WithCancel(t.Context())
-	p := program.New("app", archiving(archive.To[string, string](second)))
-	p.Args = []string{"--bootstrap", c.addr, "--data-dir", c.dir, "--http", ""}
-	p.Stderr = stopsAt{"upgrade with the previous directory", stop}
-	c.must(p.Run(ctx))
-	c.awaitMarkers()
+	c.must(c.runUntilAdvice(archive.To[string, string](second), "keep the previous directory"))
 	c.expectArchived(second)
 
 	c.write("in", true, "1 a 3")
@@ -381,12 +408,7 @@ func TestArchiveMovesOnFromALocationThatCannotBeRead(t *testing.T) {
 	c.must(os.Symlink(first, first)) // a loop, which not even root can read
 
 	c.write("in", true, "1 a 2")
-	ctx, stop := context.WithCancel(t.Context())
-	p := program.New("app", archiving(archive.To[string, string](second)))
-	p.Args = []string{"--bootstrap", c.addr, "--data-dir", c.dir, "--http", ""}
-	p.Stderr = stopsAt{"start once with --accept-lost-records", stop}
-	c.must(p.Run(ctx))
-	c.awaitMarkers()
+	c.must(c.runUntilAdvice(archive.To[string, string](second), "start once with --accept-lost-records"))
 	c.expectArchived(second)
 
 	c.write("in", true, "1 a 3")
@@ -405,12 +427,7 @@ func TestArchiveGoesBackFromParquetAfterAKill(t *testing.T) {
 	c.leaveUnfinished(t.Context(), dir, parquet.Format())
 
 	c.write("in", true, "1 a 2")
-	ctx, stop := context.WithCancel(t.Context())
-	p := program.New("app", archiving(archive.To[string, string](dir)))
-	p.Args = []string{"--bootstrap", c.addr, "--data-dir", c.dir, "--http", ""}
-	p.Stderr = stopsAt{"run the previous program with --drain", stop}
-	t.Log(p.Run(ctx))
-	c.awaitMarkers()
+	t.Log(c.runUntilAdvice(archive.To[string, string](dir), "run the previous program with --drain"))
 	c.expectArchived(dir)
 
 	_, _, err := c.run(t.Context(), archiving(archive.To[string, string](dir, parquet.Format())), "--drain") // follow the advice

@@ -78,9 +78,10 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 	} else if now != w.metadata {
 		return 0, errOvertaken
 	}
-	if clusterIsBehind := position > max(w.metadata.Limit, w.committed); moved && !clusterIsBehind {
-		w.branch(position, checkpoint.SinkPosition{})
-		return position, w.checkOthers(ctx, true) // the sink may have written to this location before
+	// If the previous location is ahead of the cluster, and the operator hasn't accepted that, the checks below report it.
+	if known := max(w.metadata.Limit, w.committed); moved && (position <= known || followsRestore) {
+		w.branch(min(position, known), checkpoint.SinkPosition{})
+		return w.metadata.Begin, w.checkOthers(ctx, true) // the sink may have written to this location before
 	}
 	if err := w.checkOthers(ctx, followsRestore); err != nil {
 		return 0, err

@@ -2,7 +2,6 @@ package sinks
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -19,11 +18,12 @@ import (
 //   - Whatever the target holds under another location's ID is a copy, which may be outdated or incomplete. The writer ignores it,
 //     with the one exception in [writer.leave].
 
-var errUnknownLocation = errors.New("the location has none of the records that the sink has delivered, and Leat 0.2 didn't note where they went: " +
-	"upgrade with the previous directory, and change the location in a later deploy")
+// An archive without its position may still have its finished files, so writing the records again could duplicate them.
+const positionIsMissing = "%s has no position for the records that the sink has delivered: check the mount and the working directory, or " +
+	"replace its folder .open with the original. If you are upgrading from Leat 0.2, keep the previous directory until a later deploy"
 
-// locate returns the position under the partition's ID, and reports whether that ID belongs to another location. If the location
-// is the same but has no position, the target has lost its records, and must receive them again.
+// locate returns the position under the partition's ID, and reports whether the partition must continue under a new ID. That is
+// the case if the ID belongs to another location, or if the user accepts that the location has lost its position.
 func (w *writer) locate(ctx context.Context) (position int64, moved bool, err error) {
 	if w.Target.Location != "" {
 		w.locations, err = plantopic.ReadNotes(ctx, w.cfg.Client, w.cfg.App, w.locationKey(""))
@@ -36,18 +36,18 @@ func (w *writer) locate(ctx context.Context) (position int64, moved bool, err er
 		position, err = w.leave(ctx, previous)
 	} else {
 		position, err = w.stored(ctx)
-		lacksAllRecords := position == w.metadata.Begin && position < min(w.committed, w.metadata.Limit)
-		if err != nil || previous == w.Target.Location || !lacksAllRecords {
+		lacksPosition := position == w.metadata.Begin && position < min(w.committed, w.metadata.Limit)
+		if err != nil || w.Target.Location == "" || !lacksPosition {
 			return position, false, err
 		}
-		err = errUnknownLocation
+		err = fmt.Errorf(positionIsMissing, w.Target.Location)
 	}
 	if err != nil && !w.cfg.AcceptLostRecords {
 		return 0, false, fmt.Errorf("%w; to continue here with the next record regardless, start once with --accept-lost-records", err)
 	}
 	if err != nil || position < w.inTarget(w.committed) {
 		w.log.Warn().Err(err).Str("previous", previous).
-			Msg("the sink continues in its new location without the previous one. If a process was killed, that location may have unfinished files")
+			Msg("the sink continues with its next record, without the previous location. If a process was killed, that location may have unfinished files")
 	}
 	return max(position, w.committed), true, nil
 }
