@@ -248,6 +248,7 @@ func (l *life) carryOut(p *proposal) {
 			l.lastPlan = compared
 			l.cutOver(p)
 			l.handover = lastHandover(l.manifest())
+			l.isRestored = false
 			return
 		}
 		l.checkRefused(p.Next)

@@ -27,6 +27,7 @@ func (l *life) facts() generate.Facts {
 	facts := l.feed.Facts(func(source int) []generate.Stored { return l.read(l.topic(source), nil) })
 	manifest := l.manifest()
 	facts.PreviousIsGone = l.handover == "" || lastHandover(manifest) != l.handover
+	facts.IsRestored = l.isRestored
 	facts.Unfinished = unfinishedSteps(manifest)
 	return facts
 }

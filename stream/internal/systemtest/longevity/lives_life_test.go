@@ -80,6 +80,8 @@ type life struct {
 	isRereading bool
 	// losesState is set if a store includes a removed input, so that a reset must be refused at first.
 	losesState bool
+	// isRestored is set if a savepoint has been restored in place since the last edit.
+	isRestored bool
 	// handover is the [lastHandover] after the last edit. lastPlan is that edit's comparison.
 	handover string
 	lastPlan *deploy.Comparison

@@ -113,6 +113,7 @@ func (l *life) undoWithSavepoint(step func()) {
 	}
 	announced := l.restore(dir)
 	l.program = program
+	l.isRestored = true
 	if l.resets == resets {
 		l.checkAnnounced(announced.Outputs, kept)
 	}

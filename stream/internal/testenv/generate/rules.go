@@ -19,6 +19,8 @@ type Facts struct {
 	// for which records were in flight at that edit.
 	PreviousIsGone bool
 	Unfinished     []int
+	// IsRestored is set if a savepoint has been restored in place since the last edit.
+	IsRestored bool
 	// Processed is the input that the app has consumed by At. Written also includes records skipped by a reset. Retained
 	// is the part of Written that is still in the topics.
 	Processed, Written, Retained []model.Event

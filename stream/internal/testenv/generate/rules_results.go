@@ -64,6 +64,9 @@ func (o *oracle) decideOutput(id int) {
 		returns := func(table int) bool { return !o.old.has(table) || o.isCaughtUp(table) }
 		returnsWithTable := len(tables) == 1 && returns(tables[0]) && o.existed(tables[0])
 		o.exemptIf(!returnsWithTable && !o.catchesUp(id), otherTable)
+		if o.IsRestored && o.isRebuilt(tables[0]) { // the programs that the restore has undone may have written other rows there
+			o.refuse(NeedsOutput, id)
+		}
 		if g.shapes[id].windows.Kind == "" { // the corrections cover all rows, wherever the output had stopped
 			o.Next.undefined = except(o.Next.undefined, []int{id})
 		}
