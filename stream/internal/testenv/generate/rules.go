@@ -284,7 +284,9 @@ func (o *oracle) hasOtherInputs(id int) (differ bool) {
 		switch {
 		case o.new.shapes[now].kind == aTable:
 			firstHasOtherTopics := otherTopics && port == 0
-			differ = differ || o.old.rows(id) != o.new.rows(id) || firstHasOtherTopics || !slices.Equal(o.old.sources(id), o.new.sources(id))
+			// If a join's second table moves to the first one's topic, only that table is outdated. The join follows it if it is rebuilt.
+			stepGainsTopic := len(except(o.new.sources(id), o.old.sources(id))) > 0
+			differ = differ || o.old.rows(id) != o.new.rows(id) || firstHasOtherTopics || stepGainsTopic
 		case o.new.is(id, model.Regroup, model.Suppress):
 			differ = differ || otherTopics || !slices.Equal(o.old.tables(id), o.new.tables(id)) || o.hasOtherWindows(id)
 		default:
