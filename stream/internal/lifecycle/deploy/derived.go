@@ -100,6 +100,7 @@ func (c *comparison) mayKeepStaleRows(sink *ManifestOperator) bool {
 // refuseStale refuses an output that would keep stale rows. That doesn't apply to an empty topic.
 func (c *comparison) refuseStale(sink *ManifestOperator, what string) {
 	d := c.refuse(sink.Name, what, newOutput(sink.Name, "stale rows could remain in the output"))
+	d.Reason = StaleOutput
 	if sink.Calls == prop.NoCalls {
 		d.leftovers = allRecordsOf(sink.Name, sink.Topic)
 	}
