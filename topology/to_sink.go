@@ -101,7 +101,7 @@ func toSink[K, V any](s flow, name string, target sink.Target[K, V], opts []Serd
 // located is a target that keeps its positions among its files. [sink.Target] describes the methods.
 type located interface {
 	Location() string
-	Leave(ctx context.Context, previous string, p sink.Partition, atLeast int64) (int64, error)
+	Leave(ctx context.Context, location string, p sink.Partition, atLeast int64) (int64, error)
 }
 
 // typedTarget decodes the records for a target.

@@ -169,7 +169,7 @@ type Target struct {
 	// Destination and Location say where the target stores the records. Each is "" if the target has no such method.
 	Destination, Location string
 	// Leave is nil unless the target has a Location.
-	Leave func(ctx context.Context, previous string, p sink.Partition, atLeast int64) (int64, error)
+	Leave func(ctx context.Context, location string, p sink.Partition, atLeast int64) (int64, error)
 	// Interval is how long a partition that has caught up collects records for its next batch.
 	Interval time.Duration
 	// Serdes is a topology.Topic with the serdes of the records.

@@ -133,7 +133,7 @@ func (s *save) readApp(ctx context.Context, id string) (a *app, basis *offline.B
 	}
 	if t := s.found[plan.ManifestTopicName(id)]; t != nil {
 		a.PlanID = t.ID[:]
-		a.Notes, err = ReadNotes(ctx, s.Client, id)
+		a.Notes, err = readNotes(ctx, s.Client, id)
 	}
 	return a, basis, err
 }
@@ -178,8 +178,8 @@ func (a *app) needsOffsets(name string) bool {
 		slices.ContainsFunc(a.sources(), func(source string) bool { return name == source || name == plan.RedriveTopic(a.ID, source) })
 }
 
-// ReadNotes returns the plan topic records that remain valid in a copy of the app.
-func ReadNotes(ctx context.Context, c *client.Client, id string) (map[string]string, error) {
+// readNotes returns the plan topic records that remain valid in a copy of the app.
+func readNotes(ctx context.Context, c *client.Client, id string) (map[string]string, error) {
 	notes := map[string]string{}
 	err := c.ReadCommitted(ctx, client.Partition{Topic: plan.ManifestTopicName(id)}, 0, client.LatestOffset, func(r *plan.Record) error {
 		name, ok := strings.CutPrefix(string(r.Key), id+"/")
