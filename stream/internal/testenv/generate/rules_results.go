@@ -64,7 +64,7 @@ func (o *oracle) decideOutput(id int) {
 		returns := func(table int) bool { return !o.old.has(table) || o.isCaughtUp(table) }
 		returnsWithTable := len(tables) == 1 && returns(tables[0]) && o.existed(tables[0])
 		o.exemptIf(!returnsWithTable && !o.catchesUp(id), otherTable)
-		if o.IsRestored && o.isRebuilt(tables[0]) { // the programs that the restore has undone may have written other rows there
+		if o.IsRestored && returnsWithTable && o.isRebuilt(tables[0]) { // an undone program may have written other rows there
 			o.refuse(NeedsOutput, id)
 		}
 		if g.shapes[id].windows.Kind == "" { // the corrections cover all rows, wherever the output had stopped
