@@ -195,8 +195,8 @@ func (c *recorded) leaveInFlight(ctx context.Context, dir string) {
 	c.awaitMarkers()
 }
 
-// Each deploy points the archive at a directory that is new, was used before, or is an outdated copy of another one. It
-// receives a record in only one of its two partitions, and ends in one of three ways.
+// Each deploy points the archive at a directory that is new, was used before, or is an outdated copy of another one. It usually
+// receives a record in only one of its two partitions, and ends in one of three ways. Some directories are copied over others.
 func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
 	slow.Test(t)
 	for seed := range slow.Rounds[uint64](1, 24) {
@@ -212,16 +212,28 @@ func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
 			for range 7 {
 				archiveNext(keysOfBothPartitions[random.IntN(2)])
 				dir := dirs[random.IntN(len(dirs))]
-				switch random.IntN(3) {
+				switch random.IntN(4) {
 				case 0:
 					t.Log("stops cleanly in", dir)
 					c.deploy(archiving(archive.To[string, string](dir)))
 				case 1:
 					t.Log("leaves unfinished files in", dir)
 					c.leaveUnfinished(t.Context(), dir)
-				default:
+				case 2:
 					t.Log("leaves a batch in flight in", dir)
 					c.leaveInFlight(t.Context(), dir)
+				default:
+					t.Log("stops cleanly with both partitions in", dir)
+					for _, key := range keysOfBothPartitions {
+						archiveNext(key)
+					}
+					c.deploy(archiving(archive.To[string, string](dir)))
+					for _, other := range dirs {
+						if from := dirs[random.IntN(len(dirs))]; other != dir && other != from {
+							t.Log(from, "is copied over", other)
+							c.copyOver(from, other)
+						}
+					}
 				}
 				if random.IntN(3) == 0 {
 					dirs = append(dirs, t.TempDir())
@@ -276,6 +288,24 @@ func (o observed) Write(ctx context.Context, b sink.Batch[string, string]) error
 	return err
 }
 
+// copyWhileArchiving archives the records 1 and 2 in one file, and copies the directory between them.
+func (c *recorded) copyWhileArchiving(dir, duplicate string) {
+	ctx, stop := context.WithCancel(c.t.Context())
+	batches := 0
+	c.write("in", true, "1 a 1")
+	_, _, err := c.run(ctx, archiving(observed{archive.To[string, string](dir).(archiveTarget), func() {
+		batches++
+		if batches > 1 {
+			stop()
+			return
+		}
+		c.copyOver(dir, duplicate)
+		c.write("in", true, "1 a 2")
+	}}))
+	c.must(err)
+	c.awaitMarkers()
+}
+
 // Teams copy the whole archive while the app runs, and again after the move, although they should leave out ".open".
 func TestArchiveMovesToItsOutdatedCopy(t *testing.T) {
 	for name, beforeTheMove := range map[string]func(c *recorded, first, second string){
@@ -291,20 +321,7 @@ func TestArchiveMovesToItsOutdatedCopy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newRecorded(t)
 			first, second := t.TempDir(), t.TempDir()
-			ctx, stop := context.WithCancel(t.Context())
-			batches := 0
-			c.write("in", true, "1 a 1")
-			_, _, err := c.run(ctx, archiving(observed{archive.To[string, string](first).(archiveTarget), func() {
-				batches++
-				if batches > 1 {
-					stop()
-					return
-				}
-				c.copyOver(first, second)
-				c.write("in", true, "1 a 2")
-			}}))
-			c.must(err)
-			c.awaitMarkers()
+			c.copyWhileArchiving(first, second)
 
 			beforeTheMove(c, first, second)
 			for _, value := range []string{"3", "4"} {
@@ -313,6 +330,30 @@ func TestArchiveMovesToItsOutdatedCopy(t *testing.T) {
 				c.copyOver(first, second)
 			}
 			c.expectArchived(second, "1", "2", "3", "4")
+		})
+	}
+}
+
+// The copy's ".open" still names a record that the first directory has since finished.
+func TestOutdatedCopyIsCopiedBackAtARollback(t *testing.T) {
+	for name, copyBack := range map[string]func(c *recorded, from, to string){
+		"beside the checkpoint": (*recorded).copyOver,
+		"over the checkpoint, as on S3": func(c *recorded, from, to string) {
+			c.must(os.RemoveAll(filepath.Join(to, ".open")))
+			c.copyOver(from, to)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecorded(t)
+			first, second := t.TempDir(), t.TempDir()
+			c.copyWhileArchiving(first, second)
+			c.write("in", true, "1 a 3")
+			c.deploy(archiving(archive.To[string, string](second)))
+
+			copyBack(c, second, first)
+			c.write("in", true, "1 a 4")
+			c.deploy(archiving(archive.To[string, string](first)))
+			c.expectArchived(first, "1", "2", "3", "4")
 		})
 	}
 }

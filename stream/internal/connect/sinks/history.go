@@ -169,7 +169,7 @@ func (w *writer) checkOthers(ctx context.Context, expectsOthers bool) error {
 	others := 0
 	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition}
 	for i := 0; i < len(ids) && err == nil; i++ {
-		if ids[i] == w.id.TopicID || w.isElsewhere(ids[i]) {
+		if ids[i] == w.id.TopicID || w.isForeign(ids[i]) {
 			continue
 		}
 		var position int64

@@ -68,7 +68,7 @@ type writer struct {
 	// positions under previous topic IDs.
 	beyondEnd bool
 	formers   map[string]int64
-	// locations holds the noted location of each of the partition's IDs; see [writer.locate].
+	// locations maps each of the partition's IDs to the note that says where it is written; see [writer.locate].
 	locations map[string]string
 	// The writer has deleted the records before trimmed, and will look for more at trimAt.
 	trimmed   int64
@@ -224,7 +224,7 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 	}
 	position, err := w.findPosition(ctx)
 	if err == nil && w.Target.Location != "" {
-		err = plantopic.Write(ctx, w.cfg.Client, w.cfg.App, w.locationKey(w.id.TopicID), []byte(w.Target.Location), w.cfg.Now())
+		err = w.noteLocation(ctx, w.Target.Location)
 	}
 	if err != nil {
 		return topic, err
