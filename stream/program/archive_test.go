@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -19,6 +20,8 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink"
@@ -196,7 +199,8 @@ func (c *recorded) leaveInFlight(ctx context.Context, dir string) {
 }
 
 // Each deploy points the archive at a directory that is new, was used before, or is an outdated copy of another one. It usually
-// receives a record in only one of its two partitions, and ends in one of three ways. Some directories are copied over others.
+// receives a record in only one of its two partitions, and ends in one of three ways. Between the deploys, directories are copied
+// over others, and the app moves to another cluster.
 func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
 	slow.Test(t)
 	for seed := range slow.Rounds[uint64](1, 24) {
@@ -240,6 +244,10 @@ func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
 					c.copyOver(dir, dirs[len(dirs)-1])
 					t.Log("is copied to", dirs[len(dirs)-1])
 				}
+				if random.IntN(4) == 0 {
+					t.Log("moves to another cluster")
+					c.moveToNewCluster()
+				}
 			}
 			for _, key := range keysOfBothPartitions {
 				archiveNext(key)
@@ -248,6 +256,21 @@ func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
 			c.expectArchived(c.gather(dirs...), written...)
 		})
 	}
+}
+
+func (c *recorded) config() stream.Config {
+	return stream.Config{AppID: "app", Bootstrap: []string{c.addr}}
+}
+
+// moveToNewCluster saves the stopped app, and restores it on an empty cluster.
+func (c *recorded) moveToNewCluster() {
+	savepoint := c.t.TempDir()
+	_, err := admin.Save(c.t.Context(), c.config(), savepoint, admin.SaveOptions{Retire: true, WholeTopics: true})
+	c.must(err)
+	c.startCluster()
+	_, err = admin.Restore(c.t.Context(), c.config(), savepoint, admin.RestoreOptions{})
+	c.must(err)
+	c.awaitMarkers()
 }
 
 // keysOfBothPartitions has a key for each of a topic's two partitions.
@@ -356,6 +379,51 @@ func TestOutdatedCopyIsCopiedBackAtARollback(t *testing.T) {
 			c.expectArchived(first, "1", "2", "3", "4")
 		})
 	}
+}
+
+func TestOutdatedCopyIsIgnoredAfterAReset(t *testing.T) {
+	c := newRecorded(t)
+	first, second := t.TempDir(), t.TempDir()
+	c.copyWhileArchiving(first, second)
+	c.write("in", true, "1 a 3")
+	c.deploy(archiving(archive.To[string, string](second)))
+
+	_, err := admin.Reset(t.Context(), c.config(), admin.ResetOptions{Offset: math.MaxInt64})
+	c.must(err)
+	c.write("in", true, "1 a 4")
+	c.deploy(archiving(archive.To[string, string](second)))
+	c.expectArchived(second, "3", "4")
+}
+
+func TestSavepointFromBeforeAMoveIsRestored(t *testing.T) {
+	c := newRecorded(t)
+	first, second, savepoint := t.TempDir(), t.TempDir(), t.TempDir()
+	c.copyWhileArchiving(first, second)
+	_, err := admin.Save(t.Context(), c.config(), savepoint, admin.SaveOptions{})
+	c.must(err)
+	c.write("in", true, "1 a 3")
+	c.deploy(archiving(archive.To[string, string](second)))
+
+	_, err = admin.Restore(t.Context(), c.config(), savepoint, admin.RestoreOptions{})
+	c.must(err)
+	c.deploy(archiving(archive.To[string, string](second)))
+	c.expectArchived(first, "1", "2")
+	c.expectArchived(second, "3", "3") // a restore repeats the results since the save
+}
+
+// The directory returns to an earlier state, as after the failover of a file server.
+func TestArchiveReceivesItsLostRecordsAgain(t *testing.T) {
+	c := newRecorded(t)
+	dir, snapshot := filepath.Join(t.TempDir(), "files"), t.TempDir()
+	c.copyWhileArchiving(dir, snapshot)
+	c.must(os.RemoveAll(dir))
+	c.copyOver(snapshot, dir)
+
+	c.write("in", true, "1 a 3")
+	_, log, err := c.run(t.Context(), archiving(archive.To[string, string](dir)), "--until-end")
+	c.must(err)
+	hasTexts(t, log, "the target has lost its last records")
+	c.expectArchived(dir, "1", "2", "3")
 }
 
 func TestRenamedDirectoryIsFinishedAfterAKill(t *testing.T) {

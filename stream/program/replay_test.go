@@ -42,13 +42,19 @@ type recorded struct {
 
 func newRecorded(t *testing.T, options ...brokertest.Option) *recorded {
 	t.Parallel()
+	c := &recorded{t: t, dir: t.TempDir()}
+	c.startCluster(options...)
+	return c
+}
+
+// startCluster starts an empty cluster, which replaces any previous one.
+func (c *recorded) startCluster(options ...brokertest.Option) {
 	options = append(options, brokertest.InMemoryDisk(), brokertest.Set("log.retention.ms", "-1"))
-	c := &recorded{t: t, addr: brokertest.Start(t, append(options, brokertest.InMemoryDisk())...).Addr(), dir: t.TempDir()}
+	c.addr = brokertest.Start(c.t, options...).Addr()
 	var err error
 	c.client, err = client.New(client.Config{Bootstrap: []string{c.addr}})
 	c.must(err)
-	t.Cleanup(c.client.Close)
-	return c
+	c.t.Cleanup(c.client.Close)
 }
 
 func (c *recorded) must(err error) {

@@ -68,8 +68,8 @@ var errOvertaken = errors.New("the partition's previous owner was still writing"
 // comparePosition compares the target's position with w.metadata, and returns the offset at which the writer continues.
 // If followsRestore is set, the operator has already accepted that the target is ahead.
 func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (position int64, err error) {
-	w.id = sink.Partition{Topic: w.partition.Topic, TopicID: w.metadata.ID(), Number: w.partition.Partition}
-	position, moved, err := w.locate(ctx)
+	w.id = w.under(w.metadata.ID())
+	position, needsNewID, err := w.locate(ctx)
 	if err != nil || w.inGroup {
 		return position, err
 	}
@@ -79,7 +79,7 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 		return 0, errOvertaken
 	}
 	// If the previous location is ahead of the cluster, and the operator hasn't accepted that, the checks below report it.
-	if known := max(w.metadata.Limit, w.committed); moved && (position <= known || followsRestore) {
+	if known := max(w.metadata.Limit, w.committed); needsNewID && (position <= known || followsRestore) {
 		w.branch(min(position, known), checkpoint.SinkPosition{})
 		return w.metadata.Begin, w.checkOthers(ctx, true) // the sink may have written to this location before
 	}
@@ -104,6 +104,11 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 	w.branch(shared, w.metadata.Reached(position))
 	w.metadata.Others++
 	return shared, nil
+}
+
+// under returns the partition as the target knows it under an ID.
+func (w *writer) under(id string) sink.Partition {
+	return sink.Partition{Topic: w.partition.Topic, TopicID: id, Number: w.partition.Partition}
 }
 
 // branch makes the target keep its position under a new ID, under which it receives the records from begin on.
@@ -143,7 +148,11 @@ func (w *writer) sharedUntil(ctx context.Context, position int64) (int64, error)
 // topic can't supply them again.
 func (w *writer) checkFormer(ctx context.Context) error {
 	former := w.metadata.Former
-	position, err := w.formerPosition(ctx, former.ID)
+	position, err := w.formerPosition(ctx, former)
+	if w.isForeign(former.ID) { // the target isn't expected to have those records
+		w.metadata.Former = checkpoint.SinkPosition{}
+		return err
+	}
 	if err != nil || position >= former.Offset {
 		return err
 	}
@@ -173,7 +182,8 @@ func (w *writer) checkOthers(ctx context.Context, expectsOthers bool) error {
 			continue
 		}
 		var position int64
-		if position, err = w.formerPosition(ctx, ids[i]); position > 0 {
+		position, err = w.formerPosition(ctx, checkpoint.SinkPosition{ID: ids[i]}) // also finishes an archive's files
+		if position > 0 && w.locations[ids[i]] == "" {
 			others++
 			lost.From = position
 		}
@@ -214,16 +224,20 @@ func (w *writer) announce(ctx context.Context, limit int64) error {
 	return w.commit(ctx)
 }
 
-// formerPosition returns the position that the target has stored under a previous topic ID.
-func (w *writer) formerPosition(ctx context.Context, id string) (int64, error) {
-	if position, known := w.formers[id]; known || w.inGroup {
+// formerPosition returns the position that is stored under a previous topic ID. The caller expects at least delivered.Offset.
+func (w *writer) formerPosition(ctx context.Context, delivered checkpoint.SinkPosition) (position int64, err error) {
+	if position, known := w.formers[delivered.ID]; known || w.inGroup {
 		return position, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	position, err := w.Target.Position(ctx, sink.Partition{Topic: w.id.Topic, TopicID: id, Number: w.id.Number})
+	if w.locations[delivered.ID] != "" {
+		position, err = w.leave(ctx, delivered)
+	} else {
+		position, err = w.Target.Position(ctx, w.under(delivered.ID))
+	}
 	if err == nil {
-		w.formers[id] = position
+		w.formers[delivered.ID] = position
 	}
 	return position, err
 }
@@ -235,7 +249,7 @@ func (w *writer) dropWritten(ctx context.Context, records []plan.Record) ([]plan
 	for _, r := range records {
 		written := false
 		for headers, at, ok := checkpoint.CutFormer(r.Headers); ok; headers, at, ok = checkpoint.CutFormer(headers) {
-			position, err := w.formerPosition(ctx, at.ID)
+			position, err := w.formerPosition(ctx, at)
 			if err != nil {
 				return nil, err
 			}

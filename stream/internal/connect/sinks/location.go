@@ -5,57 +5,49 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 )
 
 // An archive keeps its positions among its files, so only the location that was last written knows which records it has. Its last
-// batch may be missing from the group's offset, and a killed process leaves unfinished files there.
+// batch may be missing from the group's offset, and a killed process leaves unfinished files there. Asking an archive for a position
+// finishes those files, so asking an outdated copy would publish records that the original has since put in another file.
 //
-// Each of a partition's IDs is only ever written in one location, which a note in the plan topic names. The writer stores that
-// note before it commits the ID. Since an ID's location never changes, a suspended process can't note an outdated one.
-//
-//   - If the current ID belongs to another location, the sink has moved. The writer finishes the previous location, takes the
-//     position from there, and continues under a new ID. The previous ID is then retired: it belongs to no location any more.
-//   - Whatever the target holds under an ID that doesn't belong to it may be an outdated or incomplete copy. The writer ignores it,
-//     with the one exception in [writer.leave].
+// Therefore each of a partition's IDs is only ever written in one location, which a note in the plan topic names. The writer stores
+// that note before it commits the ID. A move, a reset or a restore gives the partition a new ID. The writer then calls [writer.leave]
+// for the previous one, and from then on ignores whatever the target holds under it.
 
-// retired precedes the location in a retired ID's note. The location is still needed if the process dies before it commits a new ID.
+// retired precedes the location in the note of an ID that the sink has left. Such an ID belongs to no location. Suppose that a team
+// copies location A to B while the app runs, moves to B, and then copies B back to A for a rollback. A now holds an outdated
+// checkpoint of its own ID, which the writer must ignore.
 const retired = "retired from "
 
 // An archive without its position may still have its finished files, so writing the records again could duplicate them.
 const positionIsMissing = "%s has no position for the records that the sink has delivered: check the mount and the working directory, or " +
 	"replace its folder .open with the original. If you are upgrading from Leat 0.2, keep the previous directory until a later deploy"
 
-// locate returns the position under the partition's ID, and reports whether the partition must continue under a new ID. That is
-// the case if the ID doesn't belong to the target's location, or if the user accepts that the location has lost its position.
-func (w *writer) locate(ctx context.Context) (position int64, moved bool, err error) {
+// locate returns the position under the partition's ID. The partition needs a new ID if the current one is foreign, or if the user
+// accepts that the location has lost its position.
+func (w *writer) locate(ctx context.Context) (position int64, needsNewID bool, err error) {
 	if w.Target.Location != "" {
 		w.locations, err = plantopic.ReadNotes(ctx, w.cfg.Client, w.cfg.App, w.locationKey(""))
 		if err != nil {
 			return 0, false, err
 		}
 	}
-	previous := strings.TrimPrefix(w.locations[w.id.TopicID], retired)
 	if w.isForeign(w.id.TopicID) {
-		position, err = w.leave(ctx, previous)
-	} else {
-		position, err = w.stored(ctx)
-		lacksPosition := position == w.metadata.Begin && position < min(w.committed, w.metadata.Limit)
-		if err != nil || w.Target.Location == "" || !lacksPosition {
-			return position, false, err
-		}
-		err = fmt.Errorf(positionIsMissing, w.Target.Location)
+		position, err = w.leave(ctx, checkpoint.SinkPosition{ID: w.id.TopicID, Offset: w.inTarget(w.committed)})
+		return max(position, w.committed), true, err
 	}
-	if err != nil && !w.cfg.AcceptLostRecords {
-		return 0, false, fmt.Errorf("%w; to continue here with the next record regardless, start once with --accept-lost-records", err)
+	position, err = w.stored(ctx)
+	if err != nil || position >= min(w.committed, w.metadata.Limit) {
+		return position, false, err
 	}
-	if err != nil || position < w.inTarget(w.committed) {
-		// The ID isn't retired, so that the sink will finish its files if it returns there.
-		w.log.Warn().Err(err).Str("previous", previous).
-			Msg("the sink continues with its next record, without the previous location, where a killed process may have left unfinished files")
-		return max(position, w.committed), true, nil
+	if w.Target.Location != "" && position == w.metadata.Begin {
+		return w.committed, true, w.continueDespite(fmt.Errorf(positionIsMissing, w.Target.Location))
 	}
-	return max(position, w.committed), true, w.noteLocation(ctx, retired+previous)
+	w.log.Warn().Int64("from", position).Int64("to", w.committed).Msg("the target has lost its last records, so the sink writes them again")
+	return position, false, nil
 }
 
 // isForeign reports whether an ID is retired, or belongs to another location than the target's.
@@ -63,30 +55,44 @@ func (w *writer) isForeign(id string) bool {
 	return w.locations[id] != "" && w.locations[id] != w.Target.Location
 }
 
-// leave finishes the partition's files in a previous location, and returns the position there.
+// leave finishes an ID's files in the location that its note names, retires the ID, and returns its position. delivered is the
+// position that the cluster knows of. If the files can't be finished, the ID isn't retired, so the sink will finish them if it returns.
 //
-// If that location doesn't have the partition, its directory may have been renamed, or mounted under the new location's name. So
-// leave finishes the target's own files instead, unless they lack a delivered record, as those in an outdated copy do.
-func (w *writer) leave(ctx context.Context, previous string) (int64, error) {
+// If that location doesn't have the ID, its directory may have been renamed, or mounted under the new location's name. So leave
+// finishes the target's files instead, unless they lack a delivered record, as those in an outdated copy do.
+func (w *writer) leave(ctx context.Context, delivered checkpoint.SinkPosition) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	position, err := w.Target.Leave(ctx, previous, w.id, 0)
+	previous := strings.TrimPrefix(w.locations[delivered.ID], retired)
+	position, err := w.Target.Leave(ctx, previous, w.under(delivered.ID), 0)
 	if err == nil && position == 0 {
-		position, err = w.Target.Leave(ctx, w.Target.Location, w.id, w.committed)
+		position, err = w.Target.Leave(ctx, w.Target.Location, w.under(delivered.ID), delivered.Offset)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("finish the files of the previous location %s: %w", previous, err)
+		return 0, w.continueDespite(fmt.Errorf("finish the files of the previous location %s: %w", previous, err))
 	}
-	return position, nil
+	if position < delivered.Offset {
+		w.log.Warn().Str("previous", previous).
+			Msg("the sink continues with its next record, without the previous location, where a killed process may have left unfinished files")
+		return position, nil
+	}
+	return position, w.noteLocation(ctx, delivered.ID, retired+previous)
 }
 
-// noteLocation writes the current ID's note.
-func (w *writer) noteLocation(ctx context.Context, note string) error {
-	return plantopic.Write(ctx, w.cfg.Client, w.cfg.App, w.locationKey(w.id.TopicID), []byte(note), w.cfg.Now())
+// continueDespite logs a problem with a location if Config.AcceptLostRecords is set. Otherwise it returns the problem.
+func (w *writer) continueDespite(problem error) error {
+	if !w.cfg.AcceptLostRecords {
+		return fmt.Errorf("%w; to continue here with the next record regardless, start once with --accept-lost-records", problem)
+	}
+	w.log.Warn().Err(problem).Msg("the sink continues with its next record, although a killed process may have left unfinished files")
+	return nil
 }
 
-// locationKey identifies the note that says where one of the partition's IDs is written. The checkpoint can't hold the location,
-// because Leat 0.2 refuses unknown fields during a rolling upgrade.
+// noteLocation writes an ID's note. The checkpoint can't hold the location, because Leat 0.2 refuses unknown fields during a rolling upgrade.
+func (w *writer) noteLocation(ctx context.Context, id, note string) error {
+	return plantopic.Write(ctx, w.cfg.Client, w.cfg.App, w.locationKey(id), []byte(note), w.cfg.Now())
+}
+
 func (w *writer) locationKey(id string) string {
-	return fmt.Sprintf("%s/location/%s/%s", w.cfg.App, w.partition, id)
+	return fmt.Sprintf("%s%s/%s", plantopic.LocationPrefix(w.cfg.App), w.partition, id)
 }

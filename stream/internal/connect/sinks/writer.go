@@ -223,8 +223,8 @@ func (w *writer) open(ctx context.Context) (topic [16]byte, err error) {
 		w.round = nil
 	}
 	position, err := w.findPosition(ctx)
-	if err == nil && w.Target.Location != "" {
-		err = w.noteLocation(ctx, w.Target.Location)
+	if err == nil && w.Target.Location != "" && w.locations[w.id.TopicID] == "" {
+		err = w.noteLocation(ctx, w.id.TopicID, w.Target.Location)
 	}
 	if err != nil {
 		return topic, err

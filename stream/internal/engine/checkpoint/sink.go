@@ -23,8 +23,8 @@ type Sink struct {
 	Limit int64 `cbor:"2,keyasint,omitzero" unit:"offset"`
 	// Last is the last record that the writer has passed to the target.
 	Last Witness `cbor:"3,keyasint,omitzero"`
-	// Branch is set once the cluster has lost records that the target had received. Their offsets now belong to other
-	// records, so the target keeps its position under a new ID. Position 0 under that ID stands for the offset Begin.
+	// Branch makes the target keep its position under a new ID. Position 0 under that ID stands for the offset Begin. It changes
+	// when an archive moves, and when the cluster has lost records that the target had received, whose offsets now belong to others.
 	Branch string `cbor:"4,keyasint,omitzero"`
 	Begin  int64  `cbor:"5,keyasint,omitzero" unit:"offset"`
 	// Others counts the other topic IDs under which the target had positions at the last check; see sink.Lister. If that

@@ -149,7 +149,7 @@ func (w *Writer) WriteNote(ctx context.Context, app, key string, value []byte) e
 	return w.Write(ctx, plan.ManifestTopicName(app), &plan.Record{Timestamp: time.Now().UnixMilli(), Key: []byte(key)}, value, 0)
 }
 
-// ReplaceNotes deletes all records from an app's plan topic except its lifecycle record. It then writes some notes, and commits.
+// ReplaceNotes clears an app's plan topic with [plantopic.ClearNotes]. It then writes some notes, and commits.
 func (w *Writer) ReplaceNotes(ctx context.Context, app string, notes map[string][]byte) error {
 	write := func(key string, value []byte) error { return w.WriteNote(ctx, app, key, value) }
 	if err := plantopic.ClearNotes(ctx, w.client, app, write); err != nil {

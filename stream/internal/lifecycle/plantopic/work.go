@@ -104,22 +104,28 @@ func (u Unfinished) Refusal() *report.HistoryError {
 // HeartbeatKey returns the key under which an operation's owner writes tombstones, to show that it is still working.
 func HeartbeatKey(app string) string { return lifecyclePrefix(app) + "heartbeat" }
 
-// ClearNotes calls write with the records that leave only the [Log] in an app's plan topic. Afterwards, a topic that a
-// mirror has filled no longer counts as [History.Copied].
+// LocationPrefix begins the keys of the notes that say where an app's archives were written. They describe files that outlive a reset.
+func LocationPrefix(app string) string { return app + "/location/" }
+
+// ClearNotes calls write with the records that leave only the [Log] and the notes under [LocationPrefix] in an app's plan topic.
+// It writes those notes again, so that a topic that a mirror has filled no longer counts as [History.Copied].
 func ClearNotes(ctx context.Context, c *client.Client, app string, write func(key string, value []byte) error) error {
-	keys := map[string]bool{}
+	values := map[string][]byte{}
 	_, err := c.ReadToEnd(ctx, client.Partition{Topic: plan.ManifestTopicName(app)}, 0, func(r *plan.Record) error {
 		// Existing tombstones don't count, because they may belong to an aborted transaction.
 		if key := string(r.Key); r.Value != nil && !IsLifecycleKey(app, key) {
-			keys[key] = true
+			values[key] = nil
+			if strings.HasPrefix(key, LocationPrefix(app)) {
+				values[key] = slices.Clone(r.Value)
+			}
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	for key := range keys {
-		if err := write(key, nil); err != nil {
+	for key, value := range values {
+		if err := write(key, value); err != nil {
 			return err
 		}
 	}
