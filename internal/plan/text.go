@@ -10,6 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -26,11 +27,11 @@ func Text(v any) (text string) {
 	}()
 	switch v := v.(type) {
 	case string:
-		return printable(v)
+		return textOrHex(v)
 	case []byte:
-		return printable(string(v[:min(len(v), longestText+1)]))
+		return textOrHex(string(v[:min(len(v), longestText+1)]))
 	case float64, interface{ StartTime() time.Time }: // avoid JSON, which can't encode NaN and makes windows hard to read
-		return printable(fmt.Sprint(v))
+		return textOrHex(fmt.Sprint(v))
 	}
 	var b strings.Builder
 	e := json.NewEncoder(&b)
@@ -38,18 +39,11 @@ func Text(v any) (text string) {
 	if e.Encode(v) != nil {
 		return fmt.Sprintf("(%T)", v)
 	}
-	return printable(strings.TrimSuffix(b.String(), "\n"))
+	return textOrHex(strings.TrimSuffix(b.String(), "\n"))
 }
 
-func printable(s string) string {
-	more := ""
-	if len(s) > longestText {
-		end := longestText
-		for end > longestText-utf8.UTFMax && !utf8.RuneStart(s[end]) {
-			end--
-		}
-		s, more = s[:end], "…"
-	}
+func textOrHex(s string) string {
+	s, more := printable.Cut(s, longestText)
 	if !utf8.ValidString(s) || strings.ContainsFunc(s, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }) {
 		return "0x" + hex.EncodeToString([]byte(s)) + more
 	}
@@ -116,7 +110,7 @@ func decodedText[T any](s serde.Serde[T]) func([]byte) string {
 
 // parseBytes decodes text that shows binary data as "0x" and hex digits. It takes any other text literally.
 func parseBytes(text string) []byte {
-	if b, err := hex.DecodeString(strings.TrimPrefix(text, "0x")); err == nil && printable(string(b)) == text {
+	if b, err := hex.DecodeString(strings.TrimPrefix(text, "0x")); err == nil && textOrHex(string(b)) == text {
 		return b
 	}
 	return []byte(text)

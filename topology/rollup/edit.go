@@ -2,6 +2,7 @@ package rollup
 
 import (
 	"maps"
+	"math/big"
 	"reflect"
 	"slices"
 
@@ -131,7 +132,8 @@ func (r *collectedRule) change(to *rule, latest, watermark int64) {
 	if r.Length != to.every[0] {
 		former := r.Length
 		if r.LengthSince > watermark { // cells from before an earlier edit are still open
-			former = former / greatestDivisor(former, r.FormerLength) * r.FormerLength
+			divisor := new(big.Int).GCD(nil, nil, big.NewInt(former), big.NewInt(r.FormerLength))
+			former = former / divisor.Int64() * r.FormerLength
 		}
 		r.LengthSince = (latest + r.Length - 1) / r.Length * r.Length
 		r.FormerLength = former
@@ -146,13 +148,6 @@ func (r *collectedRule) change(to *rule, latest, watermark int64) {
 		r.Version = to.version
 		r.VersionSince = max(latest, watermark+1)
 	}
-}
-
-func greatestDivisor(a, b int64) int64 {
-	for b != 0 {
-		a, b = b, a%b
-	}
-	return a
 }
 
 // edit switches from the saved rules to the program's rules.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // result describes one of the output series that a rule produces for each group.
@@ -167,7 +168,7 @@ func (c *collector) findTwin(r *collectedRule) (twin string) {
 		}
 		// If the passed-through series is the group's only member, the group has no results for it to collide with.
 		isAlone := g.members == 1 && slices.Contains(slices.Collect(c.at(slot).groups.all), g)
-		if text := clip(labels.String(), 300); !isAlone && (twin == "" || text < twin) {
+		if text := printable.Shorten(labels.String(), 300); !isAlone && (twin == "" || text < twin) {
 			twin = text
 		}
 	}

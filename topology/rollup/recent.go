@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // recent keeps a merger's latest results for the console's charts. It is safe for concurrent use.
@@ -64,7 +65,7 @@ func (r *recent) note(text string, s *Sample) {
 			r.series = map[metric.Labels]*rollupinfo.ResultSeries{}
 			r.names = map[string]int{}
 		}
-		kept = &rollupinfo.ResultSeries{Labels: clip(text, 2000)}
+		kept = &rollupinfo.ResultSeries{Labels: printable.Shorten(text, 2000)}
 		r.series[labels] = kept
 		r.names[labels.Name()]++
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // This file tells the console which metrics have the most series, and who sends them.
@@ -131,14 +132,6 @@ func (v *survey) step(c *collector) (done bool, err error) {
 	return false, nil
 }
 
-// clip truncates text to the given number of bytes, and marks the truncation with an ellipsis.
-func clip(text string, bytes int) string {
-	if len(text) <= bytes {
-		return text
-	}
-	return strings.ToValidUTF8(text[:bytes], "") + "…"
-}
-
 // count processes one series in the first pass.
 func (v *survey) count(labels metric.Labels, delay, age int64) {
 	var name, instance string
@@ -146,11 +139,11 @@ func (v *survey) count(labels metric.Labels, delay, age int64) {
 	for label, value := range labels.All() {
 		switch label {
 		case metric.NameLabel:
-			name = clip(value, rollupinfo.MaxMetricName)
+			name = printable.Shorten(value, rollupinfo.MaxMetricName)
 		case metric.TenantLabel:
-			key.tenant = clip(value, rollupinfo.MaxSurveyedText)
+			key.tenant = printable.Shorten(value, rollupinfo.MaxSurveyedText)
 		case "job":
-			key.job = clip(value, rollupinfo.MaxSurveyedText)
+			key.job = printable.Shorten(value, rollupinfo.MaxSurveyedText)
 		case "instance":
 			instance = value
 		}
@@ -172,7 +165,7 @@ func (v *survey) count(labels metric.Labels, delay, age int64) {
 		sender = &rollupinfo.Sender{Tenant: key.tenant, Job: key.job, Others: key.others}
 		v.senders[key] = sender
 	}
-	sender.Note(&rollupinfo.Sender{Series: 1, Delay: delay, Slowest: clip(instance, rollupinfo.MaxSurveyedText), Age: max(0, age)})
+	sender.Note(&rollupinfo.Sender{Series: 1, Delay: delay, Slowest: printable.Shorten(instance, rollupinfo.MaxSurveyedText), Age: max(0, age)})
 	if instance != "" {
 		sender.Instances.Add(uint32(xxhash.Sum64String(instance)))
 	}
@@ -198,7 +191,7 @@ type metricTally struct {
 
 // examine processes one series in the second pass.
 func (v *survey) examine(labels metric.Labels, s *series) {
-	m := v.metrics[clip(labels.Name(), rollupinfo.MaxMetricName)]
+	m := v.metrics[printable.Shorten(labels.Name(), rollupinfo.MaxMetricName)]
 	if m == nil {
 		return
 	}

@@ -1,4 +1,4 @@
-// Package printable escapes untrusted text before it reaches a terminal, a shell command or a metric label.
+// Package printable escapes and shortens untrusted text before it reaches a terminal, a shell command or a metric label.
 //
 // Control characters are written in the form \u001b, which is also valid inside a JSON string. Bytes that aren't
 // valid UTF-8 are written in the form \xff.
@@ -16,6 +16,24 @@ import (
 
 // String escapes s, including its tabs and line breaks.
 func String(s string) string { return string(escape(nil, []byte(s), "")) }
+
+// Cut returns at most the first longest bytes of s, without splitting a character. mark is "…" if it has removed anything.
+func Cut(s string, longest int) (kept, mark string) {
+	if len(s) <= longest {
+		return s, ""
+	}
+	end := longest
+	for end > max(0, longest-utf8.UTFMax) && !utf8.RuneStart(s[end]) {
+		end--
+	}
+	return s[:end], "…"
+}
+
+// Shorten joins the results of [Cut]. If it removes anything, its result shares no memory with s.
+func Shorten(s string, longest int) string {
+	kept, mark := Cut(s, longest)
+	return kept + mark
+}
 
 // Label escapes s for use as a metric label value. Unlike [String], it also doubles backslashes, so that different
 // inputs never produce the same label.

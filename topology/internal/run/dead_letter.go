@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // This file writes dead letters. redrive.go explains which form of the record they contain.
@@ -34,7 +35,7 @@ func (f *failure) deadLetter() *plan.Record {
 	i := f.I
 	l := new(deadLetter)
 	l.add(plan.HeaderOperator, f.Operator)
-	l.add(plan.HeaderError, shorten(f.err.Error(), longestError))
+	l.add(plan.HeaderError, printable.Shorten(f.err.Error(), longestError))
 	l.addNumber(plan.HeaderPartition, int64(i.Ctx.Task().Partition))
 	var path []int
 	knowsSource := i.record != nil && !f.lags

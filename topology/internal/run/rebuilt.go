@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/walk"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // Suppose that an order feeds a total and an output stream, and fails in generation 3 of the app. Generation 4 fixes the
@@ -82,5 +83,5 @@ func (r redriver) keepIfInDoubt() error {
 	expired := *redrive.deadLetter
 	expired.Headers = append(slices.Clip(expired.Headers), plan.Header{Key: plan.HeaderExpired, Value: []byte("true")})
 	return r.giveBack(&expired, fmt.Errorf("the record was redriven, but not into what has been rebuilt since it failed, which could count it twice; %s; "+
-		"then discard this dead letter", shorten(strings.Join(doubts, "; "), longestError)))
+		"then discard this dead letter", printable.Shorten(strings.Join(doubts, "; "), longestError)))
 }

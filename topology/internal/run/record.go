@@ -5,10 +5,10 @@ import (
 	"math"
 	"reflect"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // Record is a record in flight between operators. User code sees it as a topology.Record, so the two types must have
@@ -104,15 +104,7 @@ func KeyText(key any) string {
 	default:
 		text = fmt.Sprintf("%+v", k)
 	}
-	return shorten(text, longest)
-}
-
-// shorten truncates text to at most longest bytes, and appends "..." if it removed anything.
-func shorten(text string, longest int) string {
-	if len(text) <= longest {
-		return text
-	}
-	return strings.ToValidUTF8(text[:longest], "") + "..."
+	return printable.Shorten(text, longest)
 }
 
 // NotNil converts a nil slice, which would mean null, to an empty slice.

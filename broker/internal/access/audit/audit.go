@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // Limits on logging refusals. The per-client limit keeps one client from crowding out the others.
@@ -47,8 +49,8 @@ func (l *Log) LoginFailed(host, listener, mechanism, user, reason string) {
 	if l == nil || !l.logins.admit(source{host: host}, refusal{listener, mechanism, user, reason}) {
 		return
 	}
-	l.logger.Warn().Str("audit", l.logins.kind).Str("host", host).Str("listener", listener).Str("mechanism", printable(mechanism)).
-		Str("user", printable(user)).Str("reason", printable(reason)).Msg("login failed")
+	l.logger.Warn().Str("audit", l.logins.kind).Str("host", host).Str("listener", listener).Str("mechanism", harmless(mechanism)).
+		Str("user", harmless(user)).Str("reason", harmless(reason)).Msg("login failed")
 }
 
 // Denied records that a client lacks the permission for an operation on a resource.
@@ -57,7 +59,7 @@ func (l *Log) Denied(c Client, api, operation, resource, name string) {
 		return
 	}
 	c.describe(l.logger.Warn().Str("audit", l.denied.kind)).Str("api", api).Str("operation", operation).
-		Str("resource", resource).Str("name", printable(name)).Msg("request denied")
+		Str("resource", resource).Str("name", harmless(name)).Msg("request denied")
 }
 
 // Change is a change that a client asked for.
@@ -80,9 +82,9 @@ func (l *Log) Changed(c Client, change Change) {
 	if change.Routine {
 		level = zerolog.DebugLevel
 	}
-	e := c.describe(l.logger.WithLevel(level).Str("audit", "change")).Str("api", change.API).Str("name", printable(change.Name))
+	e := c.describe(l.logger.WithLevel(level).Str("audit", "change")).Str("api", change.API).Str("name", harmless(change.Name))
 	if change.Detail != "" {
-		e.Str("detail", printable(change.Detail))
+		e.Str("detail", harmless(change.Detail))
 	}
 	if change.Uncertain {
 		e.Bool("uncertain", true).Msg("change requested, but the controller did not confirm it")
@@ -101,21 +103,13 @@ func (l *Log) Flush() {
 }
 
 func (c Client) describe(e *zerolog.Event) *zerolog.Event {
-	return e.Str("principal", printable(c.Principal)).Str("host", c.Host).Str("client_id", printable(c.ClientID))
+	return e.Str("principal", harmless(c.Principal)).Str("host", c.Host).Str("client_id", harmless(c.ClientID))
 }
 
-// printable truncates text and escapes characters that a terminal would interpret.
-func printable(text string) string {
-	quoted := strconv.Quote(shorten(text))
+// harmless truncates text and escapes characters that a terminal would interpret.
+func harmless(text string) string {
+	quoted := strconv.Quote(printable.Shorten(text, textBytes))
 	return quoted[1 : len(quoted)-1]
-}
-
-// shorten truncates a long text. It copies the prefix, so that the original can be freed.
-func shorten(text string) string {
-	if len(text) > textBytes {
-		return text[:textBytes] + "..."
-	}
-	return text
 }
 
 type (
@@ -145,7 +139,7 @@ type tally struct {
 func (r *refusals) admit(from source, what refusal) bool {
 	r.total.Add(1)
 	for i := range what {
-		what[i] = shorten(what[i])
+		what[i] = printable.Shorten(what[i], textBytes)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -179,7 +173,7 @@ func (r *refusals) flush() {
 	r.end.Stop()
 	for from, t := range r.sources {
 		if t.omitted > 0 {
-			r.logger.Warn().Str("audit", r.kind).Str("principal", printable(from.principal)).Str("host", from.host).
+			r.logger.Warn().Str("audit", r.kind).Str("principal", harmless(from.principal)).Str("host", from.host).
 				Int("omitted", t.omitted).Msg("further refusals for this client were not logged")
 		}
 	}

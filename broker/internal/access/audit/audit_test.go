@@ -53,7 +53,7 @@ func TestFloodsAreCounted(t *testing.T) {
 }
 
 func TestTextsOfClientsAreHarmless(t *testing.T) {
-	got := printable("\x1b[2J\u009b\xff\n" + strings.Repeat("x", 1<<20))
+	got := harmless("\x1b[2J\u009b\xff\n" + strings.Repeat("x", 1<<20))
 	if !strings.HasPrefix(got, `\x1b[2J\u009b\xff\nxx`) || len(got) > 2*textBytes {
 		t.Errorf("%d bytes: %.40q", len(got), got)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // The console shows event-sourced entities without the Go types of their program. This file reads their JSON, which
@@ -120,10 +121,7 @@ var sealed = regexp.MustCompile(regexp.QuoteMeta(entityinfo.SealedPrefix) + `[\w
 // shown prepares text for display. It removes encrypted personal data and truncates the rest to about limit bytes.
 func shown(text string, limit int) string {
 	text = sealed.ReplaceAllLiteralString(text, "sealed data of ")
-	if len(text) > limit {
-		text = text[:limit] + "…"
-	}
-	return strings.ToValidUTF8(text, "")
+	return strings.ToValidUTF8(printable.Shorten(text, limit), "")
 }
 
 // ShortReason prepares the text of an error for [DecisionRate].
