@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/state"
 )
 
@@ -59,27 +60,20 @@ func (s *rows) add(r *plan.Record, provisional bool) error {
 		s.key = append(append(s.key[:0], 0), r.Key...)
 	} else {
 		s.key = binary.BigEndian.AppendUint64(append(s.key[:0], 1), uint64(r.Timestamp))
-		s.key = append(binary.AppendUvarint(append(s.key, flag(r.Key == nil)), uint64(len(r.Key))), r.Key...)
+		s.key = append(binary.AppendUvarint(append(s.key, byte(varint.Bool(r.Key == nil))), uint64(len(r.Key))), r.Key...)
 		hash := fnv.New128a()
-		hash.Write([]byte{flag(r.Value == nil)})
+		hash.Write([]byte{byte(varint.Bool(r.Value == nil))})
 		hash.Write(r.Value)
 		s.key = binary.BigEndian.AppendUint64(hash.Sum(s.key), s.count)
 	}
 	s.builder.Reset()
 	s.builder.Append(r.Timestamp, r.Key, r.Value, r.Headers)
-	s.value = s.builder.Build(append(s.value[:0], flag(provisional)))
+	s.value = s.builder.Build(append(s.value[:0], byte(varint.Bool(provisional))))
 	s.batch.Put(s.key, s.value)
 	if s.batch.Bytes() < batchBytes {
 		return nil
 	}
 	return s.flush()
-}
-
-func flag(set bool) byte {
-	if set {
-		return 1
-	}
-	return 0
 }
 
 func (s *rows) flush() error {
