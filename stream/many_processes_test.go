@@ -216,7 +216,8 @@ func runCrowd(c *cluster, processes, partitions int) {
 
 func TestManyProcesses(t *testing.T) {
 	slow.Test(t)
-	if slow.Nightly() {
+	// With the race detector, as in .ci/race, 200 processes need 7 GB, and more CPU than the other packages leave them.
+	if slow.Nightly() && !testing.Short() {
 		runCrowd(newCluster(t), 200, 256)
 		return
 	}
