@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
+	"github.com/leatlog/leat/internal/security/printable"
 )
 
 // Value is a decoded key or value.
@@ -70,12 +71,8 @@ func decodeAs(format string, b []byte, limit int) (v Value, ok bool) {
 	v.Format = name
 	switch {
 	case name == "string" && utf8.Valid(b), name == "json" && utf8.Valid(b) && json.Valid(b):
-		n := min(len(b), limit)
-		for n < len(b) && !utf8.RuneStart(b[n]) {
-			n--
-		}
-		v.Text = string(b[:n])
-		v.Truncated = n < len(b)
+		v.Text, _ = printable.Cut(string(b), limit)
+		v.Truncated = len(v.Text) < len(b)
 	case name == "hex":
 		n := min(len(b), limit/3)
 		v.Text = fmt.Sprintf("% x", b[:n])
