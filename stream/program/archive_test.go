@@ -161,7 +161,7 @@ func TestArchiveWithoutItsPositionsRepeatsNothing(t *testing.T) {
 	c.must(os.Rename(private, original))
 
 	c.write("in", true, "1 a 2")
-	c.must(c.runUntilAdvice(archive.To[string, string](dir), "replace its folder .open with the original"))
+	c.must(c.runUntilAdvice(archive.To[string, string](dir), "replace its folder .open with the latest one"))
 	c.expectArchived(dir, "1")
 	c.must(errors.Join(os.RemoveAll(private), os.Rename(original, private))) // follow the advice
 	c.write("in", true, "1 a 3")
@@ -200,61 +200,86 @@ func (c *recorded) leaveInFlight(ctx context.Context, dir string) {
 
 // Each deploy points the archive at a directory that is new, was used before, or is an outdated copy of another one. It usually
 // receives a record in only one of its two partitions, and ends in one of three ways. Between the deploys, directories are copied
-// over others, and the app moves to another cluster.
+// over others or lose their positions, and the app moves to another cluster.
 func TestRandomMovesArchiveEachRecordOnce(t *testing.T) {
 	slow.Test(t)
 	for seed := range slow.Rounds[uint64](1, 24) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			c := newRecorded(t)
-			random := rand.New(rand.NewPCG(seed, 0))
-			dirs := []string{t.TempDir(), t.TempDir()}
-			var written []string
-			archiveNext := func(key string) {
-				written = append(written, fmt.Sprintf("%02d", len(written)))
-				c.write("in", true, "1 "+key+" "+written[len(written)-1])
-			}
+			m := &moves{recorded: newRecorded(t), random: rand.New(rand.NewPCG(seed, 0)), dirs: []string{t.TempDir(), t.TempDir()}}
 			for range 7 {
-				archiveNext(keysOfBothPartitions[random.IntN(2)])
-				dir := dirs[random.IntN(len(dirs))]
-				switch random.IntN(4) {
-				case 0:
-					t.Log("stops cleanly in", dir)
-					c.deploy(archiving(archive.To[string, string](dir)))
-				case 1:
-					t.Log("leaves unfinished files in", dir)
-					c.leaveUnfinished(t.Context(), dir)
-				case 2:
-					t.Log("leaves a batch in flight in", dir)
-					c.leaveInFlight(t.Context(), dir)
-				default:
-					t.Log("stops cleanly with both partitions in", dir)
-					for _, key := range keysOfBothPartitions {
-						archiveNext(key)
-					}
-					c.deploy(archiving(archive.To[string, string](dir)))
-					for _, other := range dirs {
-						if from := dirs[random.IntN(len(dirs))]; other != dir && other != from {
-							t.Log(from, "is copied over", other)
-							c.copyOver(from, other)
-						}
-					}
+				dir := m.anyDir()
+				m.deploySomehow(dir)
+				if m.random.IntN(3) == 0 {
+					m.dirs = append(m.dirs, t.TempDir())
+					m.copyOver(dir, m.dirs[len(m.dirs)-1])
+					t.Log("is copied to", m.dirs[len(m.dirs)-1])
 				}
-				if random.IntN(3) == 0 {
-					dirs = append(dirs, t.TempDir())
-					c.copyOver(dir, dirs[len(dirs)-1])
-					t.Log("is copied to", dirs[len(dirs)-1])
-				}
-				if random.IntN(4) == 0 {
+				if m.random.IntN(4) == 0 {
 					t.Log("moves to another cluster")
-					c.moveToNewCluster()
+					m.moveToNewCluster()
 				}
 			}
-			for _, key := range keysOfBothPartitions {
-				archiveNext(key)
-			}
-			c.deploy(archiving(archive.To[string, string](dirs[random.IntN(len(dirs))])))
-			c.expectArchived(c.gather(dirs...), written...)
+			m.finishBothPartitions(m.anyDir())
+			m.expectArchived(m.gather(m.dirs...), m.written...)
 		})
+	}
+}
+
+// moves is an app whose archive moves among some directories at random.
+type moves struct {
+	*recorded
+	random  *rand.Rand
+	dirs    []string
+	written []string
+}
+
+func (m *moves) anyDir() string { return m.dirs[m.random.IntN(len(m.dirs))] }
+
+func (m *moves) writeNext(key string) {
+	value := fmt.Sprintf("%02d", len(m.written))
+	m.written = append(m.written, value)
+	m.write("in", true, "1 "+key+" "+value)
+}
+
+// finishBothPartitions runs the app until both partitions have moved to dir, and stops it cleanly.
+func (m *moves) finishBothPartitions(dir string, flags ...string) {
+	for _, key := range keysOfBothPartitions {
+		m.writeNext(key)
+	}
+	_, _, err := m.run(m.t.Context(), archiving(archive.To[string, string](dir)), append(flags, "--until-end")...)
+	m.must(err)
+	m.awaitMarkers()
+}
+
+func (m *moves) deploySomehow(dir string) {
+	m.writeNext(keysOfBothPartitions[m.random.IntN(2)])
+	switch m.random.IntN(5) {
+	case 0:
+		m.t.Log("stops cleanly in", dir)
+		m.deploy(archiving(archive.To[string, string](dir)))
+	case 1:
+		m.t.Log("leaves unfinished files in", dir)
+		m.leaveUnfinished(m.t.Context(), dir)
+	case 2:
+		m.t.Log("leaves a batch in flight in", dir)
+		m.leaveInFlight(m.t.Context(), dir)
+	case 3:
+		m.t.Log("stops cleanly with both partitions in", dir)
+		m.finishBothPartitions(dir)
+		for _, other := range m.dirs {
+			if from := m.anyDir(); other != dir && other != from {
+				m.t.Log(from, "is copied over", other)
+				m.copyOver(from, other)
+			}
+		}
+	default:
+		m.t.Log("accepts that .open comes from a backup in", dir)
+		backup := m.t.TempDir()
+		m.copyOver(dir, backup)
+		m.finishBothPartitions(dir)
+		m.must(os.RemoveAll(filepath.Join(dir, ".open")))
+		m.copyOver(backup, dir)
+		m.finishBothPartitions(dir, "--accept-lost-records")
 	}
 }
 
@@ -411,19 +436,45 @@ func TestSavepointFromBeforeAMoveIsRestored(t *testing.T) {
 	c.expectArchived(second, "3", "3") // a restore repeats the results since the save
 }
 
-// The directory returns to an earlier state, as after the failover of a file server.
-func TestArchiveReceivesItsLostRecordsAgain(t *testing.T) {
-	c := newRecorded(t)
-	dir, snapshot := filepath.Join(t.TempDir(), "files"), t.TempDir()
-	c.copyWhileArchiving(dir, snapshot)
-	c.must(os.RemoveAll(dir))
-	c.copyOver(snapshot, dir)
+// The directory has its latest files, but ".open" comes from a backup, or from the first of two copies.
+func TestArchiveWithOutdatedPositionsRepeatsNothing(t *testing.T) {
+	for name, test := range map[string]struct {
+		keepsLatest bool // whether the latest checkpoint remains beside the outdated one
+		advice      string
+		accepts     bool
+	}{
+		"the latest is put back": {advice: "replace its folder .open with the latest one"},
+		"the loss is accepted":   {advice: "start once with --accept-lost-records", accepts: true},
+		"copied twice":           {keepsLatest: true, advice: "replace the whole folder .open/ with the latest one"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecorded(t)
+			dir, outdated, latest := t.TempDir(), t.TempDir(), t.TempDir()
+			c.copyWhileArchiving(dir, outdated)
+			c.copyOver(dir, latest)
+			if !test.keepsLatest {
+				c.must(os.RemoveAll(filepath.Join(dir, ".open")))
+			}
+			c.copyOver(outdated, dir)
 
-	c.write("in", true, "1 a 3")
-	_, log, err := c.run(t.Context(), archiving(archive.To[string, string](dir)), "--until-end")
-	c.must(err)
-	hasTexts(t, log, "the target has lost its last records")
-	c.expectArchived(dir, "1", "2", "3")
+			c.write("in", true, "1 a 3")
+			c.must(c.runUntilAdvice(archive.To[string, string](dir), test.advice))
+			c.expectArchived(dir, "1", "2")
+
+			c.write("in", true, "1 a 4")
+			if test.accepts {
+				_, _, err := c.run(t.Context(), archiving(archive.To[string, string](dir)), "--until-end", "--accept-lost-records")
+				c.must(err)
+				c.awaitMarkers()
+			} else {
+				c.must(os.RemoveAll(filepath.Join(dir, ".open")))
+				c.copyOver(latest, dir)
+			}
+			c.write("in", true, "1 a 5")
+			c.deploy(archiving(archive.To[string, string](dir)))
+			c.expectArchived(dir, "1", "2", "3", "4", "5")
+		})
+	}
 }
 
 func TestRenamedDirectoryIsFinishedAfterAKill(t *testing.T) {

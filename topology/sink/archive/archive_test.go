@@ -370,13 +370,15 @@ func TestLeavingFencesABatchInFlight(t *testing.T) {
 
 func TestLeavingDoesNotFinishAnOutdatedCopy(t *testing.T) {
 	dir := t.TempDir()
-	must(t, newTarget(dir).Write(t.Context(), numbers(0, 2)))
+	owner := newTarget(dir)
+	must(t, owner.Write(t.Context(), numbers(0, 2)))
 	position := leave(t, dir, 3)
+	must(t, owner.Write(t.Context(), numbers(2, 4))) // it isn't fenced either
 	if files := take(t, dir); position != 2 || len(files) > 0 {
 		t.Errorf("the position is %d, and the files are %q", position, files)
 	}
-	leave(t, dir, 2)
-	if got := valuesIn(t, take(t, dir)); !slices.Equal(got, allNumbers[:2]) {
+	leave(t, dir, 4)
+	if got := valuesIn(t, take(t, dir)); !slices.Equal(got, allNumbers[:4]) {
 		t.Errorf("the files have %v", got)
 	}
 }

@@ -158,11 +158,11 @@ func (p *partition) close(ctx context.Context) error {
 	return err
 }
 
-// leave finishes another process's files, if they reach the position atLeast. It then changes the checkpoint, so that the other process
-// can't commit a batch until it has asked for the position again. The app only writes after that if it still owns the partition.
+// leave finishes another process's files, and then changes the checkpoint, so that the other process can't commit a batch until it has
+// asked for the position again. The app only writes after that if it still owns the partition. Below atLeast, leave changes nothing.
 func (p *partition) leave(ctx context.Context, atLeast int64) error {
 	current, err := p.finishIf(ctx, func(c checkpoint) bool { return c.position >= atLeast })
-	if err != nil {
+	if err != nil || current.position < atLeast {
 		return err
 	}
 	next := current

@@ -157,12 +157,9 @@ func (w *writer) checkFormer(ctx context.Context) error {
 		return err
 	}
 	lost := &report.LostRecordsError{Topic: w.partition.Topic, Partition: w.partition.Partition, From: position, To: former.Offset}
-	if err := w.accept(lost, fmt.Sprintf("the target had the records up to offset %d before the app or its cluster was restored, but now has them only up to "+
-		"offset %d: it is another database, or was restored from a backup", former.Offset, position), "to continue without these records"); err != nil {
-		return err
-	}
-	w.metadata.Former = checkpoint.SinkPosition{}
-	return nil
+	w.metadata.Former = checkpoint.SinkPosition{} // this is only committed if the loss is accepted
+	return w.accept(lost, fmt.Sprintf("the target had the records up to offset %d before the app or its cluster was restored, but now has them only up to "+
+		"offset %d: it is another database, or was restored from a backup", former.Offset, position), "to continue without these records")
 }
 
 // checkOthers fails the app if the target holds this sink's records under a topic ID that the cluster doesn't know.

@@ -1,8 +1,10 @@
 package sinks
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"strings"
 
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
@@ -22,32 +24,43 @@ import (
 // checkpoint of its own ID, which the writer must ignore.
 const retired = "retired from "
 
-// An archive without its position may still have its finished files, so writing the records again could duplicate them.
-const positionIsMissing = "%s has no position for the records that the sink has delivered: check the mount and the working directory, or " +
-	"replace its folder .open with the original. If you are upgrading from Leat 0.2, keep the previous directory until a later deploy"
+// An archive with a missing or outdated position may still have its finished files, so writing the records again could duplicate them.
+const positionIsBehind = "%s doesn't know of records that the sink has delivered: check the mount and the working directory, or replace " +
+	"its folder .open with the latest one. If you are upgrading from Leat 0.2, keep the previous directory until a later deploy"
 
-// locate returns the position under the partition's ID. The partition needs a new ID if the current one is foreign, or if the user
-// accepts that the location has lost its position.
+const orAcceptLoss = "; to continue here with the next record regardless, start once with --accept-lost-records"
+
+// locate returns the position under the partition's ID, and reports whether the partition must continue under a new ID.
 func (w *writer) locate(ctx context.Context) (position int64, needsNewID bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
+	defer cancel()
+	delivered := checkpoint.SinkPosition{ID: w.id.TopicID, Offset: w.inTarget(min(w.committed, w.metadata.Limit))}
 	if w.Target.Location != "" {
-		w.locations, err = plantopic.ReadNotes(ctx, w.cfg.Client, w.cfg.App, w.locationKey(""))
-		if err != nil {
-			return 0, false, err
-		}
+		needsNewID, err = w.mustLeave(ctx, delivered.Offset)
 	}
-	if w.isForeign(w.id.TopicID) {
-		position, err = w.leave(ctx, checkpoint.SinkPosition{ID: w.id.TopicID, Offset: w.inTarget(w.committed)})
+	if err != nil {
+		return 0, false, err
+	}
+	if needsNewID {
+		position, err = w.leave(ctx, delivered)
+		w.formers[delivered.ID] = position // so that the later checks don't ask again
 		return max(position, w.committed), true, err
 	}
 	position, err = w.stored(ctx)
-	if err != nil || position >= min(w.committed, w.metadata.Limit) {
-		return position, false, err
+	return position, false, err
+}
+
+// mustLeave reads the notes, and reports whether the partition's ID is foreign, or the user accepts that its position is behind.
+func (w *writer) mustLeave(ctx context.Context, delivered int64) (_ bool, err error) {
+	w.locations, err = plantopic.ReadNotes(ctx, w.cfg.Client, w.cfg.App, w.locationKey(""))
+	if err != nil || w.isForeign(w.id.TopicID) {
+		return true, err
 	}
-	if w.Target.Location != "" && position == w.metadata.Begin {
-		return w.committed, true, w.continueDespite(fmt.Errorf(positionIsMissing, w.Target.Location))
+	position, err := w.Target.Leave(ctx, w.Target.Location, w.id, math.MaxInt64) // reads the position without finishing any files
+	if err == nil && position < delivered && !w.cfg.AcceptLostRecords {
+		err = fmt.Errorf(positionIsBehind+orAcceptLoss, w.Target.Location)
 	}
-	w.log.Warn().Int64("from", position).Int64("to", w.committed).Msg("the target has lost its last records, so the sink writes them again")
-	return position, false, nil
+	return position < delivered, err
 }
 
 // isForeign reports whether an ID is retired, or belongs to another location than the target's.
@@ -55,37 +68,28 @@ func (w *writer) isForeign(id string) bool {
 	return w.locations[id] != "" && w.locations[id] != w.Target.Location
 }
 
-// leave finishes an ID's files in the location that its note names, retires the ID, and returns its position. delivered is the
-// position that the cluster knows of. If the files can't be finished, the ID isn't retired, so the sink will finish them if it returns.
+// leave finishes an ID's files in its location, retires the ID, and returns its position. delivered is the position that the cluster
+// knows of. Files that lack a delivered record are outdated, and are never finished.
 //
-// If that location doesn't have the ID, its directory may have been renamed, or mounted under the new location's name. So leave
-// finishes the target's files instead, unless they lack a delivered record, as those in an outdated copy do.
+// If the location doesn't have the ID, its directory may have been renamed, or mounted under the new location's name, so leave tries the
+// target instead. If that fails too, the ID isn't retired, and the sink will finish its files if it ever returns to them.
 func (w *writer) leave(ctx context.Context, delivered checkpoint.SinkPosition) (int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
-	defer cancel()
-	previous := strings.TrimPrefix(w.locations[delivered.ID], retired)
-	position, err := w.Target.Leave(ctx, previous, w.under(delivered.ID), 0)
+	previous := cmp.Or(strings.TrimPrefix(w.locations[delivered.ID], retired), w.Target.Location) // Leat 0.2 wrote no notes
+	position, err := w.Target.Leave(ctx, previous, w.under(delivered.ID), delivered.Offset)
 	if err == nil && position == 0 {
 		position, err = w.Target.Leave(ctx, w.Target.Location, w.under(delivered.ID), delivered.Offset)
 	}
-	if err != nil {
-		return 0, w.continueDespite(fmt.Errorf("finish the files of the previous location %s: %w", previous, err))
+	if err != nil && !w.cfg.AcceptLostRecords {
+		return 0, fmt.Errorf("finish the files of the previous location %s: %w"+orAcceptLoss, previous, err)
 	}
-	if position < delivered.Offset {
-		w.log.Warn().Str("previous", previous).
+	if err != nil || position < delivered.Offset {
+		w.log.Warn().Err(err).Str("previous", previous).
 			Msg("the sink continues with its next record, without the previous location, where a killed process may have left unfinished files")
-		return position, nil
+	}
+	if isMissing := position == 0 && delivered.Offset > 0; err != nil || isMissing {
+		return 0, nil
 	}
 	return position, w.noteLocation(ctx, delivered.ID, retired+previous)
-}
-
-// continueDespite logs a problem with a location if Config.AcceptLostRecords is set. Otherwise it returns the problem.
-func (w *writer) continueDespite(problem error) error {
-	if !w.cfg.AcceptLostRecords {
-		return fmt.Errorf("%w; to continue here with the next record regardless, start once with --accept-lost-records", problem)
-	}
-	w.log.Warn().Err(problem).Msg("the sink continues with its next record, although a killed process may have left unfinished files")
-	return nil
 }
 
 // noteLocation writes an ID's note. The checkpoint can't hold the location, because Leat 0.2 refuses unknown fields during a rolling upgrade.

@@ -79,7 +79,7 @@ var (
 	StuckInput = define("stuck-input", Critical, "Records are waiting unprocessed in {count} of topic {subject}", "partition",
 		"`leat app describe` shows what the records are waiting for. If it is an open transaction, stop its producer or run `leat txn abort`.")
 	StuckSink = define("stuck-sink", Critical, "Sink {subject} cannot write", "",
-		"Follow the advice in the sink's error, or check the target system. No records are lost, and the sink will retry by itself.")
+		"Follow the advice in the sink's error, or check the target system. The sink keeps its waiting records, and will retry by itself.")
 	PausedAfterFailures = define("paused-after-failures", Critical, "Operator {subject} has paused {count} after too many failures in a row", "partition",
 		"Fix the cause of the error. The operator then continues by itself. To drop further records instead, restart the process.")
 	LosingOperator = define("losing-operator", Critical, "Operator {subject} is dropping nearly all of its input, {count} so far", "record",
