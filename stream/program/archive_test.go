@@ -364,7 +364,6 @@ func TestArchiveMovesToItsOutdatedCopy(t *testing.T) {
 			c.must(err)
 			c.must(os.Remove(chunks[0]))
 		},
-		"the original is emptied": func(c *recorded, first, _ string) { c.must(os.RemoveAll(filepath.Join(first, ".open"))) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newRecorded(t)
@@ -559,25 +558,34 @@ func TestArchiveDoesNotMoveInTheUpgradeFromV02(t *testing.T) {
 	c.expectArchived(second, "4")
 }
 
-func TestArchiveMovesOnFromALocationThatCannotBeRead(t *testing.T) {
-	c := newRecorded(t)
-	first, second := filepath.Join(t.TempDir(), "first"), t.TempDir()
-	c.write("in", true, "1 a 1")
-	c.deploy(archiving(archive.To[string, string](first)))
-	c.must(os.RemoveAll(first))
-	c.must(os.Symlink(first, first)) // a loop, which not even root can read
+func TestArchiveMovesOnFromALocationThatIsGone(t *testing.T) {
+	for name, replace := range map[string]func(first, second string) error{
+		"unreadable": func(first, second string) error {
+			return errors.Join(os.Symlink(first, first), os.RemoveAll(second)) // a loop, which not even root can read
+		},
+		"unmounted":                    func(_, second string) error { return os.RemoveAll(second) },
+		"only an outdated copy exists": func(string, string) error { return nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newRecorded(t)
+			first, second := filepath.Join(t.TempDir(), "first"), t.TempDir()
+			c.copyWhileArchiving(first, second)
+			c.must(os.RemoveAll(first))
+			c.must(replace(first, second))
 
-	c.write("in", true, "1 a 2")
-	c.must(c.runUntilAdvice(archive.To[string, string](second), "start once with --accept-lost-records"))
-	c.expectArchived(second)
+			c.write("in", true, "1 a 3")
+			c.must(c.runUntilAdvice(archive.To[string, string](second), "start once with --accept-lost-records"))
+			c.expectArchived(second)
 
-	c.write("in", true, "1 a 3")
-	_, _, err := c.run(t.Context(), archiving(archive.To[string, string](second)), "--until-end", "--accept-lost-records") // follow the advice
-	c.must(err)
-	c.awaitMarkers()
-	c.write("in", true, "1 a 4")
-	c.deploy(archiving(archive.To[string, string](second)))
-	c.expectArchived(second, "2", "3", "4")
+			c.write("in", true, "1 a 4")
+			_, _, err := c.run(t.Context(), archiving(archive.To[string, string](second)), "--until-end", "--accept-lost-records")
+			c.must(err)
+			c.awaitMarkers()
+			c.write("in", true, "1 a 5")
+			c.deploy(archiving(archive.To[string, string](second)))
+			c.expectArchived(second, "3", "4", "5")
+		})
+	}
 }
 
 func TestArchiveGoesBackFromParquetAfterAKill(t *testing.T) {

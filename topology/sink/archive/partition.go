@@ -159,10 +159,13 @@ func (p *partition) close(ctx context.Context) error {
 }
 
 // leave finishes another process's files, and then changes the checkpoint, so that the other process can't commit a batch until it has
-// asked for the position again. The app only writes after that if it still owns the partition. Below atLeast, leave changes nothing.
+// asked for the position again. The app only writes after that if it still owns the partition. Below atLeast, leave does neither.
 func (p *partition) leave(ctx context.Context, atLeast int64) error {
-	current, err := p.finishIf(ctx, func(c checkpoint) bool { return c.position >= atLeast })
-	if err != nil || current.position < atLeast {
+	if current, err := p.load(ctx); err != nil || current.position < atLeast {
+		return err
+	}
+	current, err := p.finishIf(ctx, func(checkpoint) bool { return true })
+	if err != nil {
 		return err
 	}
 	next := current

@@ -1,6 +1,7 @@
 package sinks
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -81,7 +82,9 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 	// If the previous location is ahead of the cluster, and the operator hasn't accepted that, the checks below report it.
 	if known := max(w.metadata.Limit, w.committed); needsNewID && (position <= known || followsRestore) {
 		w.branch(min(position, known), checkpoint.SinkPosition{})
-		return w.metadata.Begin, w.checkOthers(ctx, true) // the sink may have written to this location before
+		position, err = w.stored(ctx) // creates the new ID in the target, where a later move can then fence this process
+
+		return position, cmp.Or(err, w.checkOthers(ctx, true)) // the sink may have written to this location before
 	}
 	if err := w.checkOthers(ctx, followsRestore); err != nil {
 		return 0, err
@@ -179,7 +182,7 @@ func (w *writer) checkOthers(ctx context.Context, expectsOthers bool) error {
 			continue
 		}
 		var position int64
-		position, err = w.formerPosition(ctx, checkpoint.SinkPosition{ID: ids[i]}) // also finishes an archive's files
+		position, err = w.formerPosition(ctx, checkpoint.SinkPosition{ID: ids[i]})
 		if position > 0 && w.locations[ids[i]] == "" {
 			others++
 			lost.From = position
@@ -221,7 +224,8 @@ func (w *writer) announce(ctx context.Context, limit int64) error {
 	return w.commit(ctx)
 }
 
-// formerPosition returns the position that is stored under a previous topic ID. The caller expects at least delivered.Offset.
+// formerPosition returns the position that is stored under a previous topic ID. For an archive, it calls [writer.leave], which also
+// finishes that ID's files.
 func (w *writer) formerPosition(ctx context.Context, delivered checkpoint.SinkPosition) (position int64, err error) {
 	if position, known := w.formers[delivered.ID]; known || w.inGroup {
 		return position, nil
@@ -246,7 +250,7 @@ func (w *writer) dropWritten(ctx context.Context, records []plan.Record) ([]plan
 	for _, r := range records {
 		written := false
 		for headers, at, ok := checkpoint.CutFormer(r.Headers); ok; headers, at, ok = checkpoint.CutFormer(headers) {
-			position, err := w.formerPosition(ctx, at)
+			position, err := w.formerPosition(ctx, checkpoint.SinkPosition{ID: at.ID})
 			if err != nil {
 				return nil, err
 			}

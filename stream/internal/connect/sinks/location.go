@@ -28,16 +28,12 @@ const retired = "retired from "
 const positionIsBehind = "%s doesn't know of records that the sink has delivered: check the mount and the working directory, or replace " +
 	"its folder .open with the latest one. If you are upgrading from Leat 0.2, keep the previous directory until a later deploy"
 
-const orAcceptLoss = "; to continue here with the next record regardless, start once with --accept-lost-records"
-
 // locate returns the position under the partition's ID, and reports whether the partition must continue under a new ID.
 func (w *writer) locate(ctx context.Context) (position int64, needsNewID bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
 	delivered := checkpoint.SinkPosition{ID: w.id.TopicID, Offset: w.inTarget(min(w.committed, w.metadata.Limit))}
-	if w.Target.Location != "" {
-		needsNewID, err = w.mustLeave(ctx, delivered.Offset)
-	}
+	needsNewID, err = w.mustLeave(ctx, delivered.Offset)
 	if err != nil {
 		return 0, false, err
 	}
@@ -50,16 +46,16 @@ func (w *writer) locate(ctx context.Context) (position int64, needsNewID bool, e
 	return position, false, err
 }
 
-// mustLeave reads the notes, and reports whether the partition's ID is foreign, or the user accepts that its position is behind.
+// mustLeave reads the notes, and reports whether the partition's ID is foreign, or its position is behind the delivered records.
 func (w *writer) mustLeave(ctx context.Context, delivered int64) (_ bool, err error) {
+	if w.Target.Location == "" {
+		return false, nil
+	}
 	w.locations, err = plantopic.ReadNotes(ctx, w.cfg.Client, w.cfg.App, w.locationKey(""))
 	if err != nil || w.isForeign(w.id.TopicID) {
 		return true, err
 	}
 	position, err := w.Target.Leave(ctx, w.Target.Location, w.id, math.MaxInt64) // reads the position without finishing any files
-	if err == nil && position < delivered && !w.cfg.AcceptLostRecords {
-		err = fmt.Errorf(positionIsBehind+orAcceptLoss, w.Target.Location)
-	}
 	return position < delivered, err
 }
 
@@ -68,26 +64,30 @@ func (w *writer) isForeign(id string) bool {
 	return w.locations[id] != "" && w.locations[id] != w.Target.Location
 }
 
-// leave finishes an ID's files in its location, retires the ID, and returns its position. delivered is the position that the cluster
-// knows of. Files that lack a delivered record are outdated, and are never finished.
+// leave finishes an ID's files in its location, retires the ID, and returns its position. If that location doesn't have the ID, its
+// directory may have been renamed, or mounted under the new location's name, so leave tries the target instead.
 //
-// If the location doesn't have the ID, its directory may have been renamed, or mounted under the new location's name, so leave tries the
-// target instead. If that fails too, the ID isn't retired, and the sink will finish its files if it ever returns to them.
+// delivered is the position that the cluster knows of. If leave can't find that position, it fails, unless the user accepts the loss.
+// It then still retires an outdated position, whose files must never be finished. A missing one may yet come back with its files.
 func (w *writer) leave(ctx context.Context, delivered checkpoint.SinkPosition) (int64, error) {
 	previous := cmp.Or(strings.TrimPrefix(w.locations[delivered.ID], retired), w.Target.Location) // Leat 0.2 wrote no notes
 	position, err := w.Target.Leave(ctx, previous, w.under(delivered.ID), delivered.Offset)
 	if err == nil && position == 0 {
 		position, err = w.Target.Leave(ctx, w.Target.Location, w.under(delivered.ID), delivered.Offset)
 	}
+	if err != nil {
+		position, err = 0, fmt.Errorf("finish the files of the previous location %s: %w", previous, err)
+	} else if position < delivered.Offset {
+		err = fmt.Errorf(positionIsBehind, previous)
+	}
 	if err != nil && !w.cfg.AcceptLostRecords {
-		return 0, fmt.Errorf("finish the files of the previous location %s: %w"+orAcceptLoss, previous, err)
+		return 0, fmt.Errorf("%w; to continue with the next record regardless, start once with --accept-lost-records", err)
 	}
-	if err != nil || position < delivered.Offset {
-		w.log.Warn().Err(err).Str("previous", previous).
-			Msg("the sink continues with its next record, without the previous location, where a killed process may have left unfinished files")
-	}
-	if isMissing := position == 0 && delivered.Offset > 0; err != nil || isMissing {
-		return 0, nil
+	if err != nil {
+		w.log.Warn().Err(err).Msg("the sink continues with its next record, although earlier ones may be stuck in unfinished files")
+		if position == 0 {
+			return 0, nil
+		}
 	}
 	return position, w.noteLocation(ctx, delivered.ID, retired+previous)
 }
