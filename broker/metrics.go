@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/net/server"
 	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/plan/varint"
 )
 
 // apiKeys is an upper bound on the API keys for which request metrics are kept.
@@ -127,12 +128,7 @@ func (b *Broker) fromDisk(read func() (float64, error)) float64 {
 	return -1
 }
 
-func truth(v bool) float64 {
-	if v {
-		return 1
-	}
-	return 0
-}
+func truth(v bool) float64 { return float64(varint.Bool(v)) }
 
 // synced observes the duration of a group commit.
 func (m *metrics) synced(took time.Duration, _ int) { m.syncs.Observe(took.Seconds()) }

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
@@ -153,12 +154,7 @@ func (d *decoder) subTopology() SubTopology {
 	return SubTopology{Tasks: d.number(), Sources: d.list(source), Changelogs: d.list(d.address)}
 }
 
-func appendFlag(dst []byte, set bool) []byte {
-	if set {
-		return append(dst, 1)
-	}
-	return append(dst, 0)
-}
+func appendFlag(dst []byte, set bool) []byte { return append(dst, byte(varint.Bool(set))) }
 
 func appendAddress(dst []byte, address string) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(address)))
