@@ -23,3 +23,17 @@ func TestEscapes(t *testing.T) {
 		}
 	}
 }
+
+func TestShorten(t *testing.T) {
+	for text, want := range map[string]string{
+		"abcd":                 "abcd",
+		"abcde":                "abcd…",
+		"ab€":                  "ab…", // the cut would split the character
+		"\xffbcde":             "\xffbcd…",
+		"\x80\x80\x80\x80\x80": "…",
+	} {
+		if got := Shorten(text, 4); got != want {
+			t.Errorf("Shorten(%q) = %q, want %q", text, got, want)
+		}
+	}
+}
