@@ -521,6 +521,38 @@ func TestMoveIsRolledBackBeforeARecordArrives(t *testing.T) {
 	c.expectArchived(second)
 }
 
+// overtaken is an archive whose process is suspended before its first write, while another process moves the partition away.
+type overtaken struct {
+	archiveTarget
+	report func(error)
+}
+
+func (o overtaken) Write(ctx context.Context, b sink.Batch[string, string]) error {
+	_, err := o.Leave(ctx, o.Location(), b.Partition, 0)
+	if err == nil {
+		err = o.archiveTarget.Write(ctx, b)
+	}
+	o.report(err)
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestRollbackFencesTheFirstBatchAfterAMove(t *testing.T) {
+	c := newRecorded(t)
+	first, second := t.TempDir(), t.TempDir()
+	c.write("in", true, "1 a 1")
+	c.deploy(archiving(archive.To[string, string](first)))
+
+	c.write("in", true, "1 a 2")
+	ctx, stop := context.WithCancelCause(t.Context())
+	_, _, err := c.run(ctx, archiving(overtaken{archive.To[string, string](second).(archiveTarget), stop}))
+	c.must(err)
+	if err := context.Cause(ctx); !errors.Is(err, sink.ErrFenced) {
+		t.Errorf("the write returns %v", err)
+	}
+	c.expectArchived(second)
+}
+
 func TestBatchInFlightAtAMoveIsArchivedOnce(t *testing.T) {
 	c := newRecorded(t)
 	first, second := t.TempDir(), t.TempDir()

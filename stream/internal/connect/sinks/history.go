@@ -1,7 +1,6 @@
 package sinks
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -82,9 +81,10 @@ func (w *writer) comparePosition(ctx context.Context, followsRestore bool) (posi
 	// If the previous location is ahead of the cluster, and the operator hasn't accepted that, the checks below report it.
 	if known := max(w.metadata.Limit, w.committed); needsNewID && (position <= known || followsRestore) {
 		w.branch(min(position, known), checkpoint.SinkPosition{})
-		position, err = w.stored(ctx) // creates the new ID in the target, where a later move can then fence this process
-
-		return position, cmp.Or(err, w.checkOthers(ctx, true)) // the sink may have written to this location before
+		if err := w.checkOthers(ctx, true); err != nil { // the sink may have written to this location before
+			return 0, err
+		}
+		return w.stored(ctx) // creates the new ID in the target, where a later move can then fence this process
 	}
 	if err := w.checkOthers(ctx, followsRestore); err != nil {
 		return 0, err
