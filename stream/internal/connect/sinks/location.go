@@ -25,8 +25,9 @@ import (
 const retired = "retired from "
 
 // An archive with a missing or outdated position may still have its finished files, so writing the records again could duplicate them.
-const positionIsBehind = "%s doesn't know of records that the sink has delivered: check the mount and the working directory, or replace " +
-	"its folder .open with the latest one. If you are upgrading from Leat 0.2, keep the previous directory until a later deploy"
+const positionIsBehind = "%s doesn't know of records that the sink has delivered: stop the app, and check the mount and the " +
+	"working directory, or replace its folder .open with the latest one. " +
+	"If you are upgrading from Leat 0.2, keep the previous directory until a later deploy"
 
 // locate returns the position under the partition's ID, and reports whether the partition must continue under a new ID.
 func (w *writer) locate(ctx context.Context) (position int64, needsNewID bool, err error) {
