@@ -421,7 +421,8 @@ func TestOutdatedCopyIsIgnoredAfterAReset(t *testing.T) {
 
 func TestSavepointFromBeforeAMoveIsRestored(t *testing.T) {
 	c := newRecorded(t)
-	first, second, savepoint := t.TempDir(), t.TempDir(), t.TempDir()
+	first, second := t.TempDir(), t.TempDir()
+	savepoint := t.TempDir()
 	c.copyWhileArchiving(first, second)
 	_, err := admin.Save(t.Context(), c.config(), savepoint, admin.SaveOptions{})
 	c.must(err)
@@ -448,7 +449,8 @@ func TestArchiveWithOutdatedPositionsRepeatsNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newRecorded(t)
-			dir, outdated, latest := t.TempDir(), t.TempDir(), t.TempDir()
+			dir := t.TempDir()
+			outdated, latest := t.TempDir(), t.TempDir()
 			c.copyWhileArchiving(dir, outdated)
 			c.copyOver(dir, latest)
 			if !test.keepsLatest {
