@@ -36,10 +36,11 @@ var (
 //   - Destination() string: lets a deploy notice when the sink is pointed somewhere else. Return a stable name
 //     without credentials, such as `table "totals"`.
 //   - Location() string, together with Leave(ctx context.Context, location string, p Partition, atLeast int64) (int64, error):
-//     use them instead of Destination if the target keeps its positions among its files. After a change of location, the
-//     app calls Leave, and then continues with the next record under a new TopicID. Leave must return the partition's
-//     position in the given location, or 0 if there is none. If that position is below atLeast, Leave must only read it.
-//     Otherwise it must first finish the partition's files there, and make any write in flight fail.
+//     use them instead of Destination if the target keeps its positions among its files. After a change of location, a reset
+//     or a restore, the app calls Leave, and then continues under a new TopicID. Leave must return the partition's
+//     position in the given location, or 0 if there is none. If that position is below atLeast, Leave must only read it, which
+//     the app uses whenever it opens a partition. Otherwise Leave must first finish the partition's files there, and make any
+//     write in flight fail.
 //   - Interval() time.Duration: once a partition has caught up, the app waits this long between its batches. Use it if
 //     each Write has a price. A backlog is delivered without waiting.
 type Target[K, V any] interface {

@@ -73,8 +73,8 @@ func (d directory) load(ctx context.Context, partition string) (checkpoint, erro
 	}
 	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), checkpointPrefix) })
 	if len(entries) != 1 { // a listing is not atomic, so this can also happen during a commit of another process
-		return checkpoint{}, fmt.Errorf("directory %s has %d files %s* instead of one: if that persists, stop the app, and "+
-			"replace the whole folder %s with the latest one, or delete it if the latest one is gone", private, len(entries), checkpointPrefix, privateFolder)
+		return checkpoint{}, fmt.Errorf("directory %s has %d files %s* instead of one: if that persists, stop the app, and replace "+
+			"the whole folder %s with the latest one, or delete it if that one is gone", private, len(entries), checkpointPrefix, privateFolder)
 	}
 	if err := durable.SyncDir(private); err != nil { // the process that renamed the checkpoint may have died before syncing
 		return checkpoint{}, err
