@@ -44,9 +44,8 @@ def is_public_package(path):
 def pkgsite():
     """Runs pkgsite for this module, and yields its URL."""
     program = subprocess.check_output(["go", "tool", "-C", ".ci/tools", "-n", "pkgsite"], cwd=ROOT, text=True).strip()
-    with socket.create_server(("127.0.0.1", 0)) as unused:
-        host, port = unused.getsockname()
-    with tempfile.TemporaryFile("w+") as log:
+    host = "127.0.0.1"
+    with reserved_port() as port, tempfile.TemporaryFile("w+") as log:
         server = subprocess.Popen([program, "-list=false", f"-http={host}:{port}", "."], cwd=ROOT, stderr=log)
         try:
             await_listener(server, (host, port))
@@ -58,6 +57,18 @@ def pkgsite():
         finally:
             server.kill()
             server.wait()
+
+
+@contextlib.contextmanager
+def reserved_port():
+    """Yields a port that the system won't hand out to anyone else, but on which a server can still listen.
+
+    pkgsite loads the packages for several seconds before it listens, and tests that run at the same time open many ports.
+    """
+    with socket.socket() as reservation:
+        reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reservation.bind(("", 0))
+        yield reservation.getsockname()[1]
 
 
 def await_listener(server, address):
