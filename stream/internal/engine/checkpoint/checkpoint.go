@@ -71,10 +71,11 @@ type Task struct {
 	// SavedAt is the time of the savepoint if a restore has set Rewound to RewoundUnknown, and otherwise 0. The rollup
 	// must look for lost samples after the records that came with the savepoint, so Rewound applies only to later records.
 	SavedAt int64 `cbor:"10,keyasint,omitzero" unit:"time"`
+	// The numbers 11 and 12 belong to storedTask.
 }
 
 // ClockTimers is the name of an entry in [Task.Promises], and can't be a topic's. The entry's Due is the wall time of the task's
-// earliest timer on the clock. Leat 0.2 ignores the entry. It would refuse a new field, and so stop during a rolling deploy.
+// earliest timer on the clock. Like a watermark, the entry is valid only for [Task.Graces].
 const ClockTimers = "@clock"
 
 // HeldResults is a similar entry, which exists only after a reset or a restore. Its Due is the earliest watermark that will make

@@ -95,16 +95,38 @@ func Decode(metadata string) (Checkpoint, error) {
 	return c.addToTimes(c.Task.StreamTime), nil
 }
 
-// storedCheckpoint is a checkpoint whose timeline follows the topic ID, in the same byte string. Leat 0.2 ignores those bytes,
-// and drops them when it commits. It would refuse a new field, and so stop during a rolling upgrade.
+// storedCheckpoint is a checkpoint as it is encoded. Its own fields hide those of Checkpoint that have the same numbers.
 type storedCheckpoint struct {
 	Checkpoint
-	IDAndTimeline []byte `cbor:"1,keyasint,omitzero"`
+	// IDAndTimeline is the topic ID, followed by the timeline. A timeline in the checkpoint's own field is read too.
+	IDAndTimeline []byte     `cbor:"1,keyasint,omitzero"`
+	StoredTask    storedTask `cbor:"2,keyasint,omitzero"`
+}
+
+// storedTask declares the fields that will replace the entries [ClockTimers] and [HeldResults] in stored checkpoints. They are
+// read, but never written, because a process of Leat 0.3 would refuse them and stop during a rolling upgrade.
+type storedTask struct {
+	Task
+	// ClockDue and HeldDue are the entries' Due, or 0 if there is no such entry.
+	ClockDue int64 `cbor:"11,keyasint,omitzero" unit:"time"`
+	HeldDue  int64 `cbor:"12,keyasint,omitzero" unit:"time"`
+}
+
+// load puts the declared fields where a task puts the entries: after the topics' watermarks.
+func (s storedTask) load() Task {
+	task := s.Task
+	if s.ClockDue != 0 {
+		task.Promises = task.Promises.replaceDue(ClockTimers, s.ClockDue)
+	}
+	if s.HeldDue != 0 {
+		task.Promises = task.Promises.replaceDue(HeldResults, s.HeldDue)
+	}
+	return task
 }
 
 // store stores each point as its difference from the previous one, which takes half the space.
 func store(c Checkpoint) (storedCheckpoint, error) {
-	stored := storedCheckpoint{Checkpoint: c}
+	stored := storedCheckpoint{Checkpoint: c, StoredTask: storedTask{Task: c.Task}}
 	stored.Timeline = Timeline{}
 	t := c.Timeline.Clone()
 	hasTimeline := t.Points != nil || t.Ahead != nil || t.Former != nil || t.First != 0 || t.Gap != Gap{} || t.NeededUntil != 0
@@ -125,6 +147,7 @@ func store(c Checkpoint) (storedCheckpoint, error) {
 
 func (s storedCheckpoint) load() (Checkpoint, error) {
 	c := s.Checkpoint
+	c.Task = s.StoredTask.load()
 	encoded := s.IDAndTimeline[copy(c.TopicID[:], s.IDAndTimeline):]
 	if len(encoded) == 0 {
 		return c, nil

@@ -109,6 +109,44 @@ func TestUnreadable(t *testing.T) {
 	}
 }
 
+func TestDeclaredFieldsAreReadButNotWritten(t *testing.T) {
+	type fields = map[int]any
+	topic := Promises{}.With("by-city", plan.Watermark{Time: noon})
+	clock := topic.With("@clock", plan.Watermark{Due: noon + 1})
+	for _, test := range []struct {
+		name string
+		task fields
+		want Promises
+	}{
+		{"clock", fields{6: topic, 11: noon + 1}, clock},
+		{"held", fields{12: -5}, Promises{}.With("@held", plan.Watermark{Due: -5})},
+		{"both", fields{6: topic, 11: noon + 1, 12: noon + 2}, clock.With("@held", plan.Watermark{Due: noon + 2})},
+		{"field and entry", fields{6: clock, 11: noon + 1}, clock},
+		{"zero", fields{6: topic, 11: 0, 12: 0}, topic},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			later, err := taskFormat.encode(fields{2: test.task})
+			if err != nil {
+				t.Fatal(err)
+			}
+			got, err := Decode(later)
+			if want := (Checkpoint{Task: Task{Promises: test.want}}); err != nil || !reflect.DeepEqual(got, want) {
+				t.Fatalf("got %+v, %v, want %+v", got, err, want)
+			}
+
+			var previousRelease struct { // decoding fails if any other field is set
+				Task struct {
+					Promises Promises `cbor:"6,keyasint"`
+				} `cbor:"2,keyasint"`
+			}
+			err = taskFormat.decode(encode(t, got), &previousRelease)
+			if written := previousRelease.Task.Promises; err != nil || !reflect.DeepEqual(written, test.want) {
+				t.Errorf("wrote %+v, %v, want the entries %+v", written, err, test.want)
+			}
+		})
+	}
+}
+
 func TestDamageIsDetected(t *testing.T) {
 	want := filled[Checkpoint](counter())
 	metadata := encode(t, want)

@@ -55,6 +55,12 @@ func (p Promises) With(topic string, w plan.Watermark) Promises {
 	return append(slices.Clip(p), Promise{Topic: SumOf(topic), Watermark: w})
 }
 
+// replaceDue returns a copy whose last entry is the only one with the given name.
+func (p Promises) replaceDue(name string, due int64) Promises {
+	others := slices.DeleteFunc(slices.Clone(p), func(entry Promise) bool { return entry.Topic == SumOf(name) })
+	return others.With(name, plan.Watermark{Due: due})
+}
+
 // For returns a topic's watermark. If there is none, it returns false and a watermark that promises nothing.
 func (p Promises) For(topic string) (plan.Watermark, bool) {
 	sum := SumOf(topic)

@@ -1,7 +1,6 @@
 package checkpoint
 
 import (
-	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -75,16 +74,10 @@ func TestTimelineOfAQuietPartition(t *testing.T) {
 	}
 }
 
-// Leat 0.2 decodes the same struct, without the field Timeline.
-func TestPreviousReleaseIgnoresTheTimeline(t *testing.T) {
-	c := Checkpoint{TopicID: [16]byte{1, 15: 16}, Input: Input{Clock: &Clock{}}}
-	c.Input.Clock.Time.Time = noon
-	want := c
-	c.Timeline.Note(5, noon-hour)
-	var old Checkpoint
-	if err := taskFormat.decode(encode(t, c), &old); err != nil || !reflect.DeepEqual(old, want) {
-		t.Errorf("got %+v, %v, want %+v", old, err, want)
-	}
+// Leat 0.2 stored no timeline.
+func TestCommitWithoutATimeline(t *testing.T) {
+	old := Checkpoint{TopicID: [16]byte{1, 15: 16}, Input: Input{Clock: &Clock{}}}
+	old.Input.Clock.Time.Time = noon
 	if got := new(Commit{Offset: 9, Checkpoint: old}.Timeline()).Before(3, noon); got != (Gap{Kind: AtStart, Until: noon}) {
 		t.Errorf("after a commit of 0.2: got %+v, want its partition time", got)
 	}
