@@ -18,10 +18,10 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/process/guest"
 	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/stream/internal/process/runner"
@@ -155,7 +155,7 @@ func (a *App) Run(ctx context.Context) error {
 	if err != nil {
 		err = fmt.Errorf("stream: app %q: %w", a.cfg.AppID, err)
 		if errors.Is(err, client.ErrNotAuthorized) {
-			err = fmt.Errorf("%w: %s", err, deploy.GrantAdvice)
+			err = fmt.Errorf("%w: %s", err, manifest.GrantAdvice)
 		}
 		a.monitor.Report(err)
 		a.monitor.SetState(Failed)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -209,7 +210,7 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 		{counted("a", "n"), windowed("m", time.Hour), "rebuild m"},
 		{windowed("n", time.Hour), windowed("m", time.Minute), "rebuild m"},
 	} {
-		manifest := func(p program) *deploy.Manifest { return deploy.NewManifest(plan.Open(planOf(t, p)), "app", nil) }
+		manifest := func(p program) *manifest.Manifest { return manifest.New(plan.Open(planOf(t, p)), "app", nil) }
 		compared := deploy.NewComparison(manifest(test.before), manifest(test.after), &deploy.History{})
 		text := strings.Join(strings.Fields(compared.String()), " ")
 		if refused := compared.Class == deploy.Incompatible; refused != strings.HasPrefix(test.want, "refuse") || !strings.Contains(text, test.want) {
@@ -222,8 +223,8 @@ func TestStoreWithAnotherMeaning(t *testing.T) {
 // a minute later.
 func TestWindowsBehindANewJoin(t *testing.T) {
 	t.Parallel()
-	manifest := func(joins bool) *deploy.Manifest {
-		return deploy.NewManifest(plan.Open(planOf(t, func(from func(string) texts) {
+	manifest := func(joins bool) *manifest.Manifest {
+		return manifest.New(plan.Open(planOf(t, func(from func(string) texts) {
 			a, b := from("a"), from("b")
 			a.Merge(b).GroupByKey().Count("n")
 			if joins {
@@ -233,7 +234,7 @@ func TestWindowsBehindANewJoin(t *testing.T) {
 	}
 	next := manifest(true)
 	next = deploy.NewChange(manifest(false), next).Succeed(deploy.Commits{"a": {{Offset: 1, Checkpoint: checkpoint.Checkpoint{Task: checkpoint.Task{Commits: 1, StreamTime: 5000}}}}}).Manifest()
-	if began := next.Deployment().Began["seconds"]; began != 65_000 {
+	if began := deploy.Deployment(next).Began["seconds"]; began != 65_000 {
 		t.Errorf("the windows begin after %d", began)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -116,7 +117,7 @@ func TestRowFromSeveralPartitionsNeedsARepartition(t *testing.T) {
 	r.written(r.rows)
 	r.run(program(2))
 	r.expect(r.rows, "")
-	if findings := must(plantopic.ManifestOf(r.lifecycle()))(t).LastFindings(); !strings.Contains(fmt.Sprint(findings), "add a Repartition") {
+	if findings := deploy.LastFindings(must(plantopic.ManifestOf(r.lifecycle()))(t)); !strings.Contains(fmt.Sprint(findings), "add a Repartition") {
 		t.Errorf("the ledger has %q", findings)
 	}
 	r.run(program(3))

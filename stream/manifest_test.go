@@ -19,9 +19,9 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -370,7 +370,7 @@ func TestPlanThatWasFaster(t *testing.T) {
 				t.Fatalf("Run returned %v", err)
 			}
 			written := c.manifests()
-			last, err := deploy.DecodeManifest([]byte(written[len(written)-1]))
+			last, err := manifest.Decode([]byte(written[len(written)-1]))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -402,7 +402,7 @@ func TestManifestThatCannotBeRead(t *testing.T) {
 		}
 	}
 	record([]byte(`{"format":99,"app":"x"}`))
-	if err := c.start(p, nil).wait(); !errors.Is(err, deploy.ErrManifest) || !strings.Contains(err.Error(), "version of Leat that wrote it") {
+	if err := c.start(p, nil).wait(); !errors.Is(err, manifest.ErrUnreadable) || !strings.Contains(err.Error(), "version of Leat that wrote it") {
 		t.Errorf("Run returned %v", err)
 	}
 	record(readable.Manifest)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/topology"
@@ -89,7 +90,7 @@ func TestRebuildMustNotDropRecordsThatTheAppHasCounted(t *testing.T) {
 	r.expectFailure(r.start(totaling[onlyCount](r, "new", 1, v(3)), nil), "2 records that the app had processed fail", "topology.Version(3).FromRetained()")
 	r.run(totaling[onlyCount](r, "new", 1, v(3).FromRetained()))
 	r.expect(r.rows, "all=1")
-	findings := must(plantopic.ManifestOf(r.lifecycle()))(t).LastFindings()
+	findings := deploy.LastFindings(must(plantopic.ManifestOf(r.lifecycle()))(t))
 	if want := `total: of 1 rows, 1 changed (field "N"), 0 removed, 0 added; lacks 2 records that only failed in the rebuild`; !slices.Contains(findings, want) {
 		t.Errorf("the ledger has %q, want %q", findings, want)
 	}
@@ -113,7 +114,7 @@ func TestWindowsWithUnreadableRecordsKeepTheirResults(t *testing.T) {
 	r.run(hourly("new", 1))
 	r.run(hourly("new", 2))
 	for range 2 {
-		if began := must(plantopic.ManifestOf(r.lifecycle()))(t).Deployment().Began["hours"]; began != 1000*hour {
+		if began := deploy.Deployment(must(plantopic.ManifestOf(r.lifecycle()))(t)).Began["hours"]; began != 1000*hour {
 			t.Errorf("the store vouches for the windows after %d, want %d", began, 1000*hour)
 		}
 		r.run(hourly("new", 3)) // the next rebuild lacks the same records

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/topology"
 )
@@ -59,7 +60,7 @@ func rollbackShapes(t *testing.T, test func(*redriving)) {
 func (r *redriving) expectFinding(want string) {
 	r.t.Helper()
 	m := must(plantopic.ReadManifest(r.t.Context(), r.client, r.appConfig().AppID))(r.t)
-	if got := strings.Join(m.LastFindings(), "\n"); !strings.Contains(got, want) {
+	if got := strings.Join(deploy.LastFindings(m), "\n"); !strings.Contains(got, want) {
 		r.t.Errorf("the findings are %q, want %q", got, want)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 	"github.com/leatlog/leat/topology/sink/sinktest"
@@ -428,7 +429,7 @@ func (a *joinedTotal) crashInJoin(stuck *topology.Plan, letter string) {
 	a.produce(a.in, row("0", letter, minute(3)))
 	app := a.start(stuck, nil)
 	id := a.appConfig().AppID
-	subscriptions := []deploy.Place{{Topic: plan.RepartitionTopic(id, "named-subscriptions")}}
+	subscriptions := []manifest.WaitingPlace{{Topic: plan.RepartitionTopic(id, "named-subscriptions")}}
 	await.True(a.t, "the update is in flight", func() bool {
 		return len(must(plantopic.Waiting(a.t.Context(), a.client, id, subscriptions))(a.t)) > 0
 	})

@@ -8,8 +8,8 @@ import (
 
 	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/pause"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // An app's last process drains on a clean shutdown, because the next version may remove an operator that still has
@@ -75,7 +75,7 @@ func (d *stopDrain) run(ctx context.Context) error {
 		return err
 	}
 	sinks := p.Topics.Manifest().SinkTopics()
-	needsTasks := func(place deploy.Place) bool { return !slices.Contains(sinks, place.Topic) }
+	needsTasks := func(place manifest.WaitingPlace) bool { return !slices.Contains(sinks, place.Topic) }
 	for !d.app.isPaused() {
 		if err := d.measure(ctx); err != nil || len(d.inFlight.Places) == 0 {
 			return err

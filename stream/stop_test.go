@@ -122,7 +122,7 @@ func TestDrainEndsAlthoughAProducerIsLate(t *testing.T) {
 	app.stop()
 	writeUntil("the app has drained", func() bool { return app.State() == stream.Stopped })
 	manifest := must(plantopic.ReadManifest(t.Context(), r.client, r.prefix+"app"))(t)
-	if waiting := must(plantopic.Waiting(t.Context(), r.client, manifest.App, manifest.Places()))(t); len(waiting) > 0 {
+	if waiting := must(plantopic.Waiting(t.Context(), r.client, manifest.App, manifest.WaitingPlaces()))(t); len(waiting) > 0 {
 		t.Fatalf("the drain has left records in %v", waiting)
 	}
 	r.run(program)

@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // finishBeforeStart calls finishOperation if an unfinished operation is in the program's way. A prune is only in the way
@@ -23,7 +23,7 @@ func (a *App) finishBeforeStart(ctx context.Context, c *client.Client) error {
 	if err != nil || h.Unfinished.Kind == "" || h.Copied { // the comparison of plans will refuse a copy
 		return err
 	}
-	program := deploy.NewManifest(a.plan.WithRebuilds(h.Manifest.Rebuilds()), a.cfg.AppID, nil)
+	program := manifest.New(a.plan.WithRebuilds(h.Manifest.Rebuilds()), a.cfg.AppID, nil)
 	canRun := !h.Unfinished.HoldsApp() && h.Record.Program != ""
 	if canRun && !slices.ContainsFunc(h.Unfinished.Obsolete, program.Uses) {
 		return nil
@@ -54,7 +54,7 @@ func (a *App) asTarget(c *client.Client) offline.App {
 }
 
 func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offline.Basis) error {
-	ctx, err := scope.Enter(ctx, app.Client, app.ID, scope.Named{Topics: a.cfg.AllowTopics, Program: deploy.NewManifest(a.plan, app.ID, nil)})
+	ctx, err := scope.Enter(ctx, app.Client, app.ID, scope.Named{Topics: a.cfg.AllowTopics, Program: manifest.New(a.plan, app.ID, nil)})
 	if err != nil {
 		return err
 	}

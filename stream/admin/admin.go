@@ -29,9 +29,9 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/entity/follow"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/process/member"
 	"github.com/leatlog/leat/topology"
 )
@@ -57,7 +57,7 @@ func codec(cfg stream.Config) record.Codec {
 func namedBy(cfg stream.Config, p *topology.Plan, purpose scope.Purpose) scope.Named {
 	named := scope.Named{Topics: cfg.AllowTopics, Purpose: purpose}
 	if p != nil {
-		named.Program = deploy.NewManifest(plan.Open(p).For(cfg.AppID), cfg.AppID, nil)
+		named.Program = manifest.New(plan.Open(p).For(cfg.AppID), cfg.AppID, nil)
 	}
 	return named
 }

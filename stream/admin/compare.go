@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/topology"
 )
@@ -54,7 +55,7 @@ func ComparePlan(ctx context.Context, p *topology.Plan, cfg stream.Config) (*Pla
 		}).Compare(ctx)
 	}
 	if errors.Is(err, client.ErrNotAuthorized) {
-		err = fmt.Errorf("%w: %s", err, deploy.GrantAdvice)
+		err = fmt.Errorf("%w: %s", err, manifest.GrantAdvice)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: app %q: %w", cfg.AppID, err)

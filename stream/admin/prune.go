@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // PruneOptions configures [Prune].
@@ -100,14 +101,14 @@ func (p pruner) begin(ctx context.Context, basis *offline.Basis, topics []string
 
 // survey decides which of the unused topics can be deleted. It changes nothing. An unfinished prune has already decided.
 func (p pruner) survey(ctx context.Context, basis *offline.Basis) (*PruneReport, error) {
-	manifest := basis.Manifest
+	m := basis.Manifest
 	report := &PruneReport{Deleted: []string{}, Kept: map[string]string{}}
-	unused, err := plantopic.UnusedTopics(ctx, p.app.Client, manifest)
+	unused, err := plantopic.UnusedTopics(ctx, p.app.Client, m)
 	if err != nil {
 		return nil, err
 	}
 	for _, topic := range unused {
-		reason, err := p.reasonToKeep(ctx, manifest, topic)
+		reason, err := p.reasonToKeep(ctx, m, topic)
 		if err != nil {
 			return nil, err
 		}
@@ -125,24 +126,24 @@ func (p pruner) survey(ctx context.Context, basis *offline.Basis) (*PruneReport,
 }
 
 // reasonToKeep returns why an unused topic must stay, or "" if it can be deleted.
-func (p pruner) reasonToKeep(ctx context.Context, manifest *deploy.Manifest, topic string) (string, error) {
-	if until, isKept := manifest.KeepsForRollback(topic); isKept && time.Now().Before(until) && !p.options.IncludeRecent {
+func (p pruner) reasonToKeep(ctx context.Context, m *manifest.Manifest, topic string) (string, error) {
+	if until, isKept := m.KeepsForRollback(topic); isKept && time.Now().Before(until) && !p.options.IncludeRecent {
 		return fmt.Sprintf("a rollback would need it: prune again after %s, or add --include-recent", until.Format(time.RFC3339)), nil
 	}
 	commits, err := plantopic.ReadCommits(ctx, p.app.Client, p.app.ID, false)
-	if err != nil || manifest.CorrectsWith(topic, commits) {
+	if err != nil || deploy.CorrectsWith(m, topic, commits) {
 		return "the app still needs it to correct an output: run the app, and prune again later", err
 	}
-	if !slices.Contains(manifest.SinkTopics(), topic) {
+	if !slices.Contains(m.SinkTopics(), topic) {
 		return "", nil
 	}
-	waiting, err := plantopic.Waiting(ctx, p.app.Client, p.app.ID, []deploy.Place{{Topic: topic}})
+	waiting, err := plantopic.Waiting(ctx, p.app.Client, p.app.ID, []manifest.WaitingPlace{{Topic: topic}})
 	switch {
 	case err != nil:
 		return "", err
 	case len(waiting) > 0:
 		return "it has records that its sink has not written: add the sink again to write them", nil
-	case manifest.LeftRowsInTarget(topic):
+	case m.LeftRowsInTarget(topic):
 		return fmt.Sprintf("its sink wrote a table, and a re-added sink could otherwise keep stale rows unnoticed: "+
 			"once the target is empty or gone, run `leat topic delete %s`", topic), nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/rescue"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/topics/declared"
 	"github.com/leatlog/leat/topology"
 )
@@ -47,7 +48,7 @@ func CreateTopics(ctx context.Context, p *topology.Plan, cfg stream.Config, opti
 	}
 	report, err := createTopics(ctx, topics, cfg, options)
 	if report == nil && errors.Is(err, client.ErrNotAuthorized) { // a denied creation has its own advice
-		err = fmt.Errorf("%w: %s", err, deploy.GrantAdvice)
+		err = fmt.Errorf("%w: %s", err, manifest.GrantAdvice)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("stream: app %q: %w", cfg.AppID, err)

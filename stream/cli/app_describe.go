@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -252,7 +253,7 @@ func describeApp(ctx context.Context, s *command.Session, name string, apps []st
 		app.addRebuild(rebuild)
 	}
 	manifest := facts.Manifest
-	app.Rebuilt = manifest.LastFindings()
+	app.Rebuilt = deploy.LastFindings(manifest)
 	app.lagErr = app.groupErr
 	if app.groupErr == nil {
 		app.lagErr = app.addSources(ctx, s, manifest)
@@ -284,7 +285,7 @@ func gatherFacts(ctx context.Context, s *command.Session, name string, apps []st
 	return g.Gather(ctx, name), ctx.Err()
 }
 
-func unusedTopics(ctx context.Context, s *command.Session, manifest *deploy.Manifest) ([]string, error) {
+func unusedTopics(ctx context.Context, s *command.Session, manifest *manifest.Manifest) ([]string, error) {
 	unused, err := plantopic.UnusedTopics(ctx, s.Client, manifest)
 	if errors.Is(err, client.ErrNotAuthorized) { // the user isn't allowed to check which topics still exist
 		return manifest.UnusedTopics(), nil
@@ -293,7 +294,7 @@ func unusedTopics(ctx context.Context, s *command.Session, manifest *deploy.Mani
 }
 
 // addSources adds the topics that the app reads, with their lag. manifest may be nil.
-func (a *appJSON) addSources(ctx context.Context, s *command.Session, manifest *deploy.Manifest) error {
+func (a *appJSON) addSources(ctx context.Context, s *command.Session, manifest *manifest.Manifest) error {
 	group, err := apphealth.DescribeGroup(ctx, s.Client, a.App)
 	if errors.Is(err, client.ErrUnknownGroup) {
 		return nil

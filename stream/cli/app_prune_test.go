@@ -6,7 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/clitest"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 func TestAppPrune(t *testing.T) {
@@ -17,9 +17,9 @@ func TestAppPrune(t *testing.T) {
 	unused := id + "-totals-changelog"
 	events := id + "-events"
 	input := id + "-read-changelog"
-	manifest := deploy.Manifest{
-		Format: deploy.ManifestFormat, App: id, Topics: []deploy.ManifestTopic{{Topic: input, Role: "source"}},
-		RetiredStores: []deploy.ManifestStore{{Changelog: unused}, {Changelog: events, Permanent: true}, {Changelog: input}},
+	manifest := manifest.Manifest{
+		Format: manifest.Format, App: id, Topics: []manifest.Topic{{Topic: input, Role: "source"}},
+		RetiredStores: []manifest.Store{{Changelog: unused}, {Changelog: events, Permanent: true}, {Changelog: input}},
 	}
 	encoded, err := manifest.Encode()
 	if err != nil {

@@ -16,9 +16,9 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -108,7 +108,7 @@ func (c *securedShop) runApp(id, user string) error {
 }
 
 // forge edits shop's record with the credentials of its own user, calls check, and stores the original record again.
-func (c *securedShop) forge(edit func(*transition.Record, *deploy.Manifest), check func()) {
+func (c *securedShop) forge(edit func(*transition.Record, *manifest.Manifest), check func()) {
 	config, err := stream.LoadProperties(c.settings("app"))
 	c.must(err)
 	tenant, err := client.New(client.Config{Bootstrap: config.Bootstrap, SASL: config.SASL})
@@ -131,8 +131,8 @@ func (c *securedShop) forge(edit func(*transition.Record, *deploy.Manifest), che
 	c.must(log.Swap(ctx, original))
 }
 
-func leftUnfinished(kind transition.Kind, obsolete string) func(*transition.Record, *deploy.Manifest) {
-	return func(r *transition.Record, _ *deploy.Manifest) {
+func leftUnfinished(kind transition.Kind, obsolete string) func(*transition.Record, *manifest.Manifest) {
+	return func(r *transition.Record, _ *manifest.Manifest) {
 		work := fmt.Sprintf(`{"obsolete": [%q], "detail": {}}`, obsolete)
 		r.Operation = transition.Operation{Kind: kind, Phase: transition.Finish, Work: json.RawMessage(work)}
 	}
@@ -181,8 +181,8 @@ func TestStoredDataStaysInScope(t *testing.T) {
 
 func (c *securedShop) checkForgedPlans(grant string) {
 	for _, topic := range othersTopics {
-		retired := func(_ *transition.Record, m *deploy.Manifest) {
-			m.RetiredStores = []deploy.ManifestStore{{Name: "old", Changelog: topic}}
+		retired := func(_ *transition.Record, m *manifest.Manifest) {
+			m.RetiredStores = []manifest.Store{{Name: "old", Changelog: topic}}
 		}
 		c.forge(retired, func() { c.refuses("app reset shop --yes", topic) })
 		c.forge(leftUnfinished(transition.Prune, topic), func() { c.refuses("app prune shop", topic) })
@@ -193,7 +193,7 @@ func (c *securedShop) checkForgedPlans(grant string) {
 			c.T.Errorf("a process that finishes the forged reset returns %v", err)
 		}
 	})
-	growing := func(r *transition.Record, _ *deploy.Manifest) {
+	growing := func(r *transition.Record, _ *manifest.Manifest) {
 		work := `{"detail": {"to": 2, "sources": [{"topic": "payroll", "from": 1}]}}`
 		r.Operation = transition.Operation{Kind: transition.Rescale, Phase: transition.Finish, Work: json.RawMessage(work)}
 	}
@@ -207,7 +207,7 @@ func (c *securedShop) checkForgedPlans(grant string) {
 		unreadable = othersTopics
 	}
 	for _, topic := range unreadable {
-		global := func(_ *transition.Record, m *deploy.Manifest) { m.Globals = []string{topic} }
+		global := func(_ *transition.Record, m *manifest.Manifest) { m.Globals = []string{topic} }
 		c.forge(global, func() { c.refuses("app save shop "+c.T.TempDir(), "--allow-topic "+topic) })
 	}
 	c.Run("shop/redriven/payroll={}\n", "produce", "shop-plan", "--key-separator", "=", c.asApp)

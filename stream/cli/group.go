@@ -8,8 +8,8 @@ import (
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream/internal/health/apphealth"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // DescribeGroup returns a group's members and lag. For an app, the lag includes partitions without a committed offset.
@@ -28,7 +28,7 @@ func (Apps) CheckDeleteGroups(ctx context.Context, s *command.Session, groups []
 	var refused []error
 	for _, group := range groups {
 		// Other errors are safe to ignore: either the group isn't an app, or deleting it will fail with the same error.
-		if manifest, err := plantopic.ReadManifest(ctx, s.Client, group); manifest != nil || errors.Is(err, deploy.ErrManifest) {
+		if m, err := plantopic.ReadManifest(ctx, s.Client, group); m != nil || errors.Is(err, manifest.ErrUnreadable) {
 			refused = append(refused, fmt.Errorf("group %q belongs to a stream app, which needs its offsets: to remove the app, "+
 				"keep a copy with `leat app save`, and then run `leat app reset %s --accept-lost-records`", group, group))
 		}

@@ -12,14 +12,14 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/secured"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 // storePlan makes a manifest the first record in its app's plan topic.
-func (l *leat) storePlan(m *deploy.Manifest, login ...string) {
+func (l *leat) storePlan(m *manifest.Manifest, login ...string) {
 	l.T.Helper()
 	encoded, err := m.Encode()
 	if err != nil {
@@ -43,8 +43,8 @@ func TestOtherAppsPlansCountOnlyWithinTheirPermissions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	billing := deploy.NewManifest(plan.Open(p), "billing", nil)
-	billing.Stores = append(billing.Stores, deploy.ManifestStore{Name: "history", Kind: "events", Permanent: true, Changelog: "totals"})
+	billing := manifest.New(plan.Open(p), "billing", nil)
+	billing.Stores = append(billing.Stores, manifest.Store{Name: "history", Kind: "events", Permanent: true, Changelog: "totals"})
 	l.storePlan(billing, asAdmin)
 	expect := func(user, want string) {
 		t.Helper()
@@ -85,23 +85,23 @@ func TestOtherAppsPlansCountOnlyWithinTheirPermissions(t *testing.T) {
 func TestNeighboursShareNoCreatedTopic(t *testing.T) {
 	t.Parallel()
 	l := leatAt(t, brokertest.Start(t, brokertest.InMemoryDisk()).Addr())
-	source := func(name string) []deploy.ManifestTopic {
-		return []deploy.ManifestTopic{{Topic: "shop-eu-orders-source", Role: "source", Feed: name}}
+	source := func(name string) []manifest.Topic {
+		return []manifest.Topic{{Topic: "shop-eu-orders-source", Role: "source", Feed: name}}
 	}
-	permanent := func(topic string) []deploy.ManifestStore {
-		return []deploy.ManifestStore{{Name: "kept", Permanent: true, Changelog: topic}}
+	permanent := func(topic string) []manifest.Store {
+		return []manifest.Store{{Name: "kept", Permanent: true, Changelog: topic}}
 	}
-	stores := append(permanent("shop-eu-accounts-events"), deploy.ManifestStore{Name: "totals", Changelog: "shop-eu-totals-changelog"})
-	l.storePlan(&deploy.Manifest{Format: deploy.ManifestFormat, App: "shop-eu", Topics: source("orders"), Stores: stores})
-	grant := func(shop deploy.Description) []string {
+	stores := append(permanent("shop-eu-accounts-events"), manifest.Store{Name: "totals", Changelog: "shop-eu-totals-changelog"})
+	l.storePlan(&manifest.Manifest{Format: manifest.Format, App: "shop-eu", Topics: source("orders"), Stores: stores})
+	grant := func(shop manifest.Description) []string {
 		shop.App = "shop"
 		return []string{"topology", "acls", exportedPlan(t, shop), "--principal", "User:shop"}
 	}
-	l.Refused(`both use topic "shop-eu-orders-source"`, grant(deploy.Description{Topics: source("eu-orders")})...)
-	l.Refused(`both use topic "shop-eu-totals-changelog"`, grant(deploy.Description{Stores: permanent("shop-eu-totals-changelog")})...)
+	l.Refused(`both use topic "shop-eu-orders-source"`, grant(manifest.Description{Topics: source("eu-orders")})...)
+	l.Refused(`both use topic "shop-eu-totals-changelog"`, grant(manifest.Description{Stores: permanent("shop-eu-totals-changelog")})...)
 
 	// An app may read its neighbour's source, or take over its entity.
-	l.Run("", grant(deploy.Description{Topics: source(""), Stores: permanent("shop-eu-accounts-events")})...)
+	l.Run("", grant(manifest.Description{Topics: source(""), Stores: permanent("shop-eu-accounts-events")})...)
 }
 
 func TestMonitoringUserSeesTheLagOfApps(t *testing.T) {

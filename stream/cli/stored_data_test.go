@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/clitest"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -51,7 +51,7 @@ func (c *tenants) store(user, app, fields string) {
 }
 
 func manifestWith(app, fields string) string {
-	return fmt.Sprintf(`"manifest": {"format": %d, "app": %q, "operators": [{"name": "in"}], %s}`, deploy.ManifestFormat, app, fields)
+	return fmt.Sprintf(`"manifest": {"format": %d, "app": %q, "operators": [{"name": "in"}], %s}`, manifest.Format, app, fields)
 }
 
 func unfinished(kind string, work map[string]any) string {

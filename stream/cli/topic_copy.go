@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // CheckUndelete refuses a copy of a topic that an app or an entity keeps for itself. The app's offsets and other topics don't
@@ -37,15 +38,15 @@ func (Apps) CheckUndelete(ctx context.Context, s *command.Session, topic string)
 		return entityRefusal
 	}
 	for _, app := range apps {
-		manifest, _ := plantopic.ReadManifest(ctx, s.Client, app) // a reset deletes it, and the user may not be allowed to read it
-		if remedy := remedyForOwnTopic(app, manifest, topic); remedy != "" {
+		m, _ := plantopic.ReadManifest(ctx, s.Client, app) // a reset deletes it, and the user may not be allowed to read it
+		if remedy := remedyForOwnTopic(app, m, topic); remedy != "" {
 			return refusal("app "+app, remedy)
 		}
 		switch {
-		case manifest == nil:
-		case isEntityPart && part.IsOfAny(manifest.Entities, topic) && mayKeep(ctx, s, app, topic):
+		case m == nil:
+		case isEntityPart && part.IsOfAny(m.Entities, topic) && mayKeep(ctx, s, app, topic):
 			return entityRefusal
-		case slices.ContainsFunc(manifest.Stores, func(s deploy.ManifestStore) bool { return s.Changelog == topic }):
+		case slices.ContainsFunc(m.Stores, func(s manifest.Store) bool { return s.Changelog == topic }):
 			s.Warn("topic %s holds a permanent store of app %s, which will lack any changes that are newer than the copy", topic, app)
 		}
 	}
@@ -54,13 +55,13 @@ func (Apps) CheckUndelete(ctx context.Context, s *command.Session, topic string)
 
 // remedyForOwnTopic says how an app recovers from a topic's deletion, or returns "" if the topic isn't the app's own. Without a
 // manifest, the topic's name decides.
-func remedyForOwnTopic(app string, manifest *deploy.Manifest, topic string) string {
+func remedyForOwnTopic(app string, m *manifest.Manifest, topic string) string {
 	isOwn := plan.IsCreatedName(app, topic)
 	isDispensable := isOwn && (strings.HasSuffix(topic, plan.RedriveSuffix) || topic == plan.ManifestTopicName(app) || topic == plan.ProgressTopic(app))
 	feed, isFeed := plan.FeedName(app, strings.TrimSuffix(topic, plan.PositionSuffix))
-	if manifest != nil {
-		isOwn = isOwn && slices.Contains(manifest.InternalTopics(), topic)
-		isFeed = isFeed && slices.ContainsFunc(manifest.Topics, func(t deploy.ManifestTopic) bool { return t.Feed == feed })
+	if m != nil {
+		isOwn = isOwn && slices.Contains(m.InternalTopics(), topic)
+		isFeed = isFeed && slices.ContainsFunc(m.Topics, func(t manifest.Topic) bool { return t.Feed == feed })
 	}
 	switch {
 	case isFeed:
@@ -91,15 +92,15 @@ func (Apps) CheckResume(ctx context.Context, s *command.Session, group string, c
 	if !hasRead {
 		return nil
 	}
-	manifest, err := plantopic.ReadManifest(ctx, s.Client, group)
+	m, err := plantopic.ReadManifest(ctx, s.Client, group)
 	if err != nil {
 		return err
 	}
-	if manifest == nil {
+	if m == nil {
 		return errors.New("the app has been reset since")
 	}
 	// A successor does no harm, unless the app has read from it, or a deploy has missed the deleted checkpoints.
-	if plantopic.RanWithOther(manifest, in.Name, in.OriginalID) && backfilled < manifest.Generation {
+	if plantopic.RanWithOther(m, in.Name, in.OriginalID) && backfilled < m.Generation {
 		return errors.New("the app has since been deployed with another topic of that name")
 	}
 	// Only newer marks count. If the deleted topic was itself a copy, an older one may name its predecessor.

@@ -4,13 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 func TestRemedyForOwnTopic(t *testing.T) {
-	m := &deploy.Manifest{Topics: []deploy.ManifestTopic{{Topic: "shop-db-source", Feed: "db"}, {Topic: "shop-other-source"}}}
+	m := &manifest.Manifest{Topics: []manifest.Topic{{Topic: "shop-db-source", Feed: "db"}, {Topic: "shop-other-source"}}}
 	for _, test := range []struct {
-		manifest    *deploy.Manifest
+		manifest    *manifest.Manifest
 		topic, want string
 	}{
 		{m, "shop-db-source", `give source "db" a new name`},

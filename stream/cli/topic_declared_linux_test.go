@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/testenv/pty"
 	"github.com/leatlog/leat/internal/testenv/secured"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // runOnTerminal returns what a command shows on a terminal, with each run of white space reduced to one blank.
@@ -38,8 +38,8 @@ func TestTopicListFoldsOnlyForPeople(t *testing.T) {
 	owned := []string{"bank-totals-changelog", "accounts-commands", "accounts-events", "accounts-pending"}
 	others := []string{"bank-loans-changelog", "accounts-audit", "payroll", "meal-plan", "orders-events"}
 	l.Run("", append(append([]string{"topic", "create", "--partitions", "2"}, owned...), others...)...)
-	l.storePlan(&deploy.Manifest{Format: deploy.ManifestFormat, App: "bank", Entities: []entityinfo.Entity{{Name: "accounts"}},
-		Stores: []deploy.ManifestStore{{Name: "totals", Changelog: "bank-totals-changelog"}, {Name: "forged", Changelog: "payroll"}}})
+	l.storePlan(&manifest.Manifest{Format: manifest.Format, App: "bank", Entities: []entityinfo.Entity{{Name: "accounts"}},
+		Stores: []manifest.Store{{Name: "totals", Changelog: "bank-totals-changelog"}, {Name: "forged", Changelog: "payroll"}}})
 
 	folded := l.runOnTerminal("topic", "list")
 	for _, want := range append(others, "app bank (2 internal topics) 3 1", "entity accounts (3 topics) 6 1", "--all") {
@@ -78,11 +78,11 @@ func TestConsumeDecodesDeclaredFormats(t *testing.T) {
 		l.Run("", "topic", "create", topic, "--partitions", "1")
 		l.Run(windowedRecord, "produce", topic, "--json")
 	}
-	l.storePlan(&deploy.Manifest{Format: deploy.ManifestFormat, App: "archive", Topics: []deploy.ManifestTopic{
+	l.storePlan(&manifest.Manifest{Format: manifest.Format, App: "archive", Topics: []manifest.Topic{
 		{Topic: "counts", Role: "source", Key: "bytes", Value: "bytes"},
 		{Topic: "opaque", Role: "source", Key: "windowed(bytes)", Value: "bytes"},
 	}})
-	l.storePlan(&deploy.Manifest{Format: deploy.ManifestFormat, App: "clicks", Topics: []deploy.ManifestTopic{
+	l.storePlan(&manifest.Manifest{Format: manifest.Format, App: "clicks", Topics: []manifest.Topic{
 		{Topic: "counts", Role: "sink", Key: "windowed(string,1m0s)", Value: "int64"},
 	}})
 	const guessedKey = "web (window from 2023-11-14T22:13:20Z)"
@@ -111,8 +111,8 @@ func TestAPlanDescribesOnlyTopicsThatItsAppMayUse(t *testing.T) {
 	asAdmin := "--command-config=" + secured.Properties(t, secured.Admin)
 	l.Run("", "topic", "create", "payroll-events", "--partitions", "1", asAdmin)
 	l.Run(windowedRecord, "produce", "payroll-events", "--json", asAdmin)
-	l.storePlan(&deploy.Manifest{Format: deploy.ManifestFormat, App: "team", Entities: []entityinfo.Entity{{Name: "payroll"}},
-		Topics: []deploy.ManifestTopic{{Topic: "payroll-events", Role: "sink", Key: "windowed(string,1m0s)", Value: "int64"}}}, asAdmin)
+	l.storePlan(&manifest.Manifest{Format: manifest.Format, App: "team", Entities: []entityinfo.Entity{{Name: "payroll"}},
+		Topics: []manifest.Topic{{Topic: "payroll-events", Role: "sink", Key: "windowed(string,1m0s)", Value: "int64"}}}, asAdmin)
 	check := func(wantRecord, wantLine string) {
 		t.Helper()
 		if got := l.Run("", consumeArgs("payroll-events", asAdmin)...); got != wantRecord {

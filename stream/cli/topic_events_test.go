@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/testenv/clitest"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 func TestCommandsProtectEvents(t *testing.T) {
@@ -18,7 +18,7 @@ func TestCommandsProtectEvents(t *testing.T) {
 	commands := clitest.Name("commands")
 	events := clitest.Name("events")
 	l.Run("", "topic", "create", commands, events, "--partitions", "2", "--replication-factor", "1")
-	m := &deploy.Manifest{Format: deploy.ManifestFormat, App: app, Stores: []deploy.ManifestStore{
+	m := &manifest.Manifest{Format: manifest.Format, App: app, Stores: []manifest.Store{
 		{Name: "history", Kind: "events", Changelog: events, Permanent: true, Sources: []string{commands}},
 	}}
 	l.writePlan(app, m)

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // CheckAddPartitions refuses to add partitions to a topic that can't be recomputed, and warns of the apps that read the
@@ -107,22 +108,22 @@ func appsThatRead(ctx context.Context, s *command.Session, topics map[string]*cl
 	failed := []error{err}
 	var readers []appReader
 	for _, app := range apps {
-		manifest, err := plantopic.ReadManifest(ctx, s.Client, app)
+		m, err := plantopic.ReadManifest(ctx, s.Client, app)
 		failed = append(failed, err)
-		if manifest == nil {
-			manifest = &deploy.Manifest{} // a reset has deleted the app's plan
+		if m == nil {
+			m = &manifest.Manifest{} // a reset has deleted the app's plan
 		}
 		committed, err := s.CommittedSoFar(ctx, app, nil)
 		failed = append(failed, err)
 		for _, name := range names {
-			stores, reads := readsFrom(manifest, name)
+			stores, reads := readsFrom(m, name)
 			for p := range committed {
 				reads = reads || p.Topic == name
 			}
 			if reads {
 				from := int32(len(topics[name].Partitions))
-				more := manifest.MorePartitions(name, from, int32(total))
-				readers = append(readers, appReader{app, name, stores, more, manifest.MorePartitions(name, from, 2*from).NoRescale == ""})
+				more := deploy.NewMorePartitions(m, name, from, int32(total))
+				readers = append(readers, appReader{app, name, stores, more, deploy.NewMorePartitions(m, name, from, 2*from).NoRescale == ""})
 			}
 		}
 	}
@@ -130,7 +131,7 @@ func appsThatRead(ctx context.Context, s *command.Session, topics map[string]*cl
 }
 
 // readsFrom reports whether an app reads a topic, and which of the app's stores are co-partitioned with it.
-func readsFrom(m *deploy.Manifest, topic string) (stores []string, reads bool) {
+func readsFrom(m *manifest.Manifest, topic string) (stores []string, reads bool) {
 	for _, s := range m.Stores {
 		if s.Changelog == topic || slices.Contains(s.Sources, topic) {
 			stores = append(stores, s.Name)

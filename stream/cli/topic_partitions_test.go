@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/clitest"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -33,7 +33,7 @@ func TestAddPartitionsWarnsOfStreamApps(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.writePlan(app, deploy.NewManifest(plan.Open(p), app, nil))
+		l.writePlan(app, manifest.New(plan.Open(p), app, nil))
 	}
 	running := l.JoinWith(clicks, stateless, "leat-sticky-1", 0, 1)
 	if err := running.Commit(t.Context(), map[client.Partition]client.Offset{{Topic: clicks}: {LeaderEpoch: -1}}); err != nil {

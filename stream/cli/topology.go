@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // IncompatiblePlanError reports that a plan would misread the state of an app.
@@ -44,7 +45,7 @@ To create the file, run the program with --plan=export, or call admin.ComparePla
   leat topology plan --file plan.json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var program *deploy.Manifest
+			var program *manifest.Manifest
 			if file != "" {
 				var err error
 				if program, err = readPlan(file, app); err != nil {
@@ -65,12 +66,12 @@ To create the file, run the program with --plan=export, or call admin.ComparePla
 }
 
 // readPlan reads an exported plan from file. If app isn't empty, the plan must belong to that app.
-func readPlan(file, app string) (*deploy.Manifest, error) {
+func readPlan(file, app string) (*manifest.Manifest, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("--file: %w", err)
 	}
-	program, err := deploy.DecodeManifest(data)
+	program, err := manifest.Decode(data)
 	if err != nil {
 		return nil, fmt.Errorf("--file %s: %w", file, err)
 	}
@@ -81,7 +82,7 @@ func readPlan(file, app string) (*deploy.Manifest, error) {
 }
 
 // showPlan prints the app's deployed plan. If program isn't nil, it prints a comparison of the two plans instead.
-func showPlan(ctx context.Context, s *command.Session, app string, program *deploy.Manifest) error {
+func showPlan(ctx context.Context, s *command.Session, app string, program *manifest.Manifest) error {
 	running, err := plantopic.ReadManifest(ctx, s.Client, app)
 	if err != nil {
 		return err
@@ -96,7 +97,7 @@ func showPlan(ctx context.Context, s *command.Session, app string, program *depl
 	if err != nil {
 		return err
 	}
-	compared, err := deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+	compared, err := deploy.Advised(program, func(edited *manifest.Manifest) (*deploy.Comparison, error) {
 		return startup.CompareManifests(ctx, s.Client, running, edited, plantopic.CompareOptions{}, nil)
 	})
 	if err == nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/process/member"
 )
 
@@ -40,7 +40,7 @@ Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
   leat topology acls --file plan.json --principal User:orders --command-config admin.properties --apply`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			g.program = &deploy.Manifest{Description: deploy.Description{App: app}}
+			g.program = &manifest.Manifest{Description: manifest.Description{App: app}}
 			switch {
 			case g.principal == "":
 				err = errors.New("--principal is missing: pass the principal that the app logs in as, such as User:orders")
@@ -74,7 +74,7 @@ Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 // grant is one run of `leat topology acls`.
 type grant struct {
 	// program comes from the operator's arguments or exported plan, and never from the cluster.
-	program                       *deploy.Manifest
+	program                       *manifest.Manifest
 	principal                     string
 	write, read, vaults, accepted []string
 	apply                         bool
@@ -84,22 +84,22 @@ type grant struct {
 
 // permission allows one use of some resources.
 type permission struct {
-	*deploy.Use
+	*manifest.Use
 	Pattern string   `json:"pattern"` // literal or prefixed
 	Names   []string `json:"names"`
 }
 
 // resources returns what the operator has named: the program's resources, and the topics in --read, --write and --vault.
-func (g *grant) resources() []deploy.Resource {
+func (g *grant) resources() []manifest.Resource {
 	all := g.program.Resources()
 	for _, topic := range g.read {
-		all = append(all, deploy.Resource{Use: deploy.Inputs, Name: topic})
+		all = append(all, manifest.Resource{Use: manifest.Inputs, Name: topic})
 	}
 	for _, topic := range g.write {
-		all = append(all, deploy.Resource{Use: deploy.Outputs, Name: topic})
+		all = append(all, manifest.Resource{Use: manifest.Outputs, Name: topic})
 	}
 	for _, topic := range g.vaults {
-		all = append(all, deploy.VaultResources(topic)...)
+		all = append(all, manifest.VaultResources(topic)...)
 	}
 	return all
 }
@@ -112,10 +112,10 @@ func (g *grant) permissions() ([]permission, error) {
 		return nil, err
 	}
 	all := []permission{
-		{deploy.OwnTopics, "prefixed", []string{plan.OwnName(app)}},
-		{deploy.OwnGroups, "literal", []string{app}},
-		{deploy.OwnGroups, "prefixed", []string{plan.OwnName(app)}},
-		{deploy.OwnTransactions, "prefixed", []string{plan.OwnName(app), plan.TransactionalID(app, "")}},
+		{manifest.OwnTopics, "prefixed", []string{plan.OwnName(app)}},
+		{manifest.OwnGroups, "literal", []string{app}},
+		{manifest.OwnGroups, "prefixed", []string{plan.OwnName(app)}},
+		{manifest.OwnTransactions, "prefixed", []string{plan.OwnName(app), plan.TransactionalID(app, "")}},
 	}
 	for _, r := range g.resources() {
 		if err := metadata.ValidateTopicName(r.Name); err != nil { // the other kinds of names are built from the same characters

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/source"
 )
@@ -34,7 +34,7 @@ func TestTopologyACLsCoverSources(t *testing.T) {
 	top.TableFromSource("rows", oneRow{})
 	p, err := top.Build()
 	check(err)
-	data, err := deploy.NewManifest(plan.Open(p).For("shop"), "shop", nil).Encode()
+	data, err := manifest.New(plan.Open(p).For("shop"), "shop", nil).Encode()
 	check(err)
 	file := filepath.Join(t.TempDir(), "plan.json")
 	check(os.WriteFile(file, data, 0o600))

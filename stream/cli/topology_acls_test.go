@@ -25,7 +25,7 @@ import (
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/console"
 	"github.com/leatlog/leat/stream/eventsource"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/rollup/rules"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -91,7 +91,7 @@ func TestTopologyACLs(t *testing.T) {
 	t.Parallel()
 	var target sinktest.Target[string, int64]
 	p := guarded(t, &target)
-	data, err := deploy.NewManifest(plan.Open(p), "shop", nil).Encode()
+	data, err := manifest.New(plan.Open(p), "shop", nil).Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -259,7 +259,7 @@ func checkChangesByTheUserOfAnApp(l *leat, p *topology.Plan, settings func(user 
 	}
 
 	// Another app gets no permissions for the events of shop, unless it takes them over.
-	other := deploy.NewManifest(plan.Open(p), "store", nil)
+	other := manifest.New(plan.Open(p), "store", nil)
 	file := filepath.Join(t.TempDir(), "plan.json")
 	grant := func() []string {
 		data, err := other.Encode()
@@ -367,7 +367,7 @@ func TestTopologyACLsOfChangesToARunningApp(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "plan.json")
-	data, err := deploy.NewManifest(plan.Open(p), "shop", nil).Encode()
+	data, err := manifest.New(plan.Open(p), "shop", nil).Encode()
 	if err = errors.Join(err, os.WriteFile(file, data, 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/clitest"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/stream"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -81,13 +81,13 @@ func checkNeighbours(t *testing.T, address, mechanism string) {
 	}
 	// Both apps read the same input, whose name begins with the id of each.
 	const input = "shop-eu-orders"
-	build := func(app, store string) (*topology.Plan, *deploy.Manifest, string) {
+	build := func(app, store string) (*topology.Plan, *manifest.Manifest, string) {
 		top := topology.New(topology.OnError(topology.DeadLetter(app + "-letters")))
 		top.From(topology.NewTopic(input, serde.String, serde.String)).GroupBy("by-item", strings.ToUpper).Count(store).
 			To(topology.NewTopic(app+"-totals", serde.String, serde.Int64))
 		p, err := top.Build()
 		must(err)
-		manifest := deploy.NewManifest(plan.Open(p), app, nil)
+		manifest := manifest.New(plan.Open(p), app, nil)
 		file := filepath.Join(dir, "plan.json")
 		encoded, err := manifest.Encode()
 		must(errors.Join(err, os.WriteFile(file, encoded, 0o600)))
@@ -95,7 +95,7 @@ func checkNeighbours(t *testing.T, address, mechanism string) {
 	}
 	l.Run("", "topic", "create", input, "shop-totals", "shop-letters", "shop-eu-totals", "shop-eu-letters", "--partitions", "1", admin)
 	l.Run("tea\n", "produce", input, admin)
-	var outer *deploy.Manifest
+	var outer *manifest.Manifest
 	for _, a := range []struct{ id, user, consent string }{
 		{"shop", "shop", "--accept-overlap=shop-eu-letters --accept-overlap=shop-eu-totals"},
 		{"shop-eu", "eu", "--accept-overlap=User:shop --accept-overlap=shop"},

@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/internal/tool/command"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // overlaps collects the reasons why a grant needs the operator's consent. There are two rules:
@@ -149,7 +149,7 @@ func (o *overlaps) privateContents(ctx context.Context, s *command.Session, topi
 		return plan.IsCreatedName(id, topic) && !isInnerAppsOwn
 	})
 	entity, part := entityinfo.Split(topic)
-	isWritten := slices.ContainsFunc(o.resources(), func(r deploy.Resource) bool {
+	isWritten := slices.ContainsFunc(o.resources(), func(r manifest.Resource) bool {
 		return r.Name == topic && slices.Contains(r.Operations, "Write")
 	})
 	isForEntityAlone := slices.Contains(entityinfo.Memory, part) || (part == entityinfo.Events && isWritten)
@@ -177,7 +177,7 @@ func (o *overlaps) addTopicsUnderPrefix() {
 	hasRun := slices.Contains(o.topics, plan.ManifestTopicName(app)) || slices.Contains(o.topics, plan.ProgressTopic(app))
 	named := o.resources()
 	for _, topic := range o.topics {
-		isNamed := slices.ContainsFunc(named, func(r deploy.Resource) bool { return r.Name == topic })
+		isNamed := slices.ContainsFunc(named, func(r manifest.Resource) bool { return r.Name == topic })
 		isCreated := hasRun && plan.IsCreatedName(app, topic)
 		if plan.Owns(app, topic) && !isNamed && !isCreated {
 			o.add(o.nameUnderPrefix(topic), "the app's user could read, change and delete topic %q", topic)

@@ -8,14 +8,14 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // exportedPlan writes a plan that has nothing but a description, and returns the flag that names its file.
-func exportedPlan(t *testing.T, d deploy.Description) string {
+func exportedPlan(t *testing.T, d manifest.Description) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "plan.json")
-	data, err := (&deploy.Manifest{Format: deploy.ManifestFormat, Description: d}).Encode()
+	data, err := (&manifest.Manifest{Format: manifest.Format, Description: d}).Encode()
 	if err = errors.Join(err, os.WriteFile(file, data, 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -32,10 +32,10 @@ func TestOverlapsNeedConsent(t *testing.T) {
 	l.Run("shop-eu/lifecycle/1/x|a later release's plan\n", "produce", "shop-eu-plan", "--key-separator", "|", asAdmin)
 	l.Run("", "group", "reset-offsets", "shop-readers", "--topic", "shopping", "--to", "start", asAdmin)
 	l.Run("", "acl", "add", "--principal", "User:eve", "--operation", "read", "--topic", "shop-totals", "--topic", "shop-later", asAdmin)
-	shop := deploy.Description{App: "shop", Topics: []deploy.ManifestTopic{
+	shop := manifest.Description{App: "shop", Topics: []manifest.Topic{
 		{Topic: "shop-orders", Role: "source", Value: "string"}, {Topic: "shop-totals", Role: "sink", Value: "string"},
 	}}
-	grant := func(d deploy.Description, principal string, more ...string) []string {
+	grant := func(d manifest.Description, principal string, more ...string) []string {
 		return append([]string{"topology", "acls", exportedPlan(t, d), "--principal", principal, asAdmin}, more...)
 	}
 
@@ -59,8 +59,8 @@ func TestOverlapsNeedConsent(t *testing.T) {
 	l.Run("", "acl", "remove", "--principal", "User:next", asAdmin)
 
 	// The prefix now covers a new app, and another app's new entity. A vault belongs to its first user.
-	l.Refused("add --accept-overlap=User:app", grant(deploy.Description{App: "shop-us"}, "User:eve", "--apply")...)
-	bank := deploy.Description{App: "bank"}
+	l.Refused("add --accept-overlap=User:app", grant(manifest.Description{App: "shop-us"}, "User:eve", "--apply")...)
+	bank := manifest.Description{App: "bank"}
 	l.Run("", grant(bank, "User:eve", "--apply")...)
 	l.Run("", grant(bank, "User:eve", "--apply", "--vault", "people")...)
 	l.Refused("add --accept-overlap=User:eve", grant(shop, "User:app", "--apply", "--vault", "people")...)
@@ -83,20 +83,20 @@ func TestPrivateTopicsNeedConsent(t *testing.T) {
 	}
 	l.Run("", "acl", "add", "--principal", "User:eve", "--operation", "write", "--topic", "payroll", asAdmin)
 	l.Run("", "acl", "add", "--principal", "User:prometheus", "--operation", "describe", "--topic", "*", "--group", "shop", asAdmin)
-	grant := func(d deploy.Description, more ...string) []string {
+	grant := func(d manifest.Description, more ...string) []string {
 		d.App = "shop"
 		return append([]string{"topology", "acls", exportedPlan(t, d), "--principal", "User:app", "--apply", asAdmin}, more...)
 	}
 
 	for _, topic := range []string{"people", "bank-counts-changelog", "bank-plan", "accounts-pending", "__consumer_offsets"} {
-		l.Refused("add --accept-overlap="+topic, grant(deploy.Description{Globals: []string{topic}})...)
+		l.Refused("add --accept-overlap="+topic, grant(manifest.Description{Globals: []string{topic}})...)
 	}
-	l.Refused("add --accept-overlap=accounts-events", grant(deploy.Description{}, "--write", "accounts-events")...)
-	windows := deploy.ManifestStore{Name: "windows", Kind: "window", Permanent: true, Changelog: "payroll"}
-	l.Refused("add --accept-overlap=User:eve", grant(deploy.Description{Stores: []deploy.ManifestStore{windows}})...)
+	l.Refused("add --accept-overlap=accounts-events", grant(manifest.Description{}, "--write", "accounts-events")...)
+	windows := manifest.Store{Name: "windows", Kind: "window", Permanent: true, Changelog: "payroll"}
+	l.Refused("add --accept-overlap=User:eve", grant(manifest.Description{Stores: []manifest.Store{windows}})...)
 
 	// It is normal to read what others write.
-	l.Run("", grant(deploy.Description{Globals: []string{"payroll", "bank-totals", "accounts-events"}}, "--vault", "people")...)
+	l.Run("", grant(manifest.Description{Globals: []string{"payroll", "bank-totals", "accounts-events"}}, "--vault", "people")...)
 }
 
 func TestGrantsTakeOnlyLegalNamesFromTheOperator(t *testing.T) {
@@ -109,8 +109,8 @@ func TestGrantsTakeOnlyLegalNamesFromTheOperator(t *testing.T) {
 	}
 	for _, args := range [][]string{
 		{"--app", "*"}, {"--app", "shop", "--read", "*"},
-		{exportedPlan(t, deploy.Description{App: "shop", Globals: []string{"*"}})},
-		{exportedPlan(t, deploy.Description{App: "shop", Entities: []entityinfo.Entity{{Name: "doors", FormerApp: "*"}}})},
+		{exportedPlan(t, manifest.Description{App: "shop", Globals: []string{"*"}})},
+		{exportedPlan(t, manifest.Description{App: "shop", Entities: []entityinfo.Entity{{Name: "doors", FormerApp: "*"}}})},
 	} {
 		l.Refused(`"*"`, grant(args...)...)
 	}

@@ -11,20 +11,21 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 func TestTopologyPlan(t *testing.T) {
 	l := newLeat(t)
 	app := "shop-" + t.Name()
-	manifest := func(value string) *deploy.Manifest {
-		return &deploy.Manifest{Format: deploy.ManifestFormat, App: app,
-			Topics:       []deploy.ManifestTopic{{Topic: "orders", Operator: "orders", Role: "source", Key: "string", Value: "string", Partitions: 4}},
-			Repartitions: []deploy.ManifestTopic{{Topic: app + "-by-user-repartition", Operator: "by-user", Key: "string", Value: "string", Partitions: 4}},
-			Operators:    []deploy.ManifestOperator{{Name: "counts", KindLabel: "count", Store: "counts"}},
-			Stores: []deploy.ManifestStore{{Name: "counts", Operator: "counts", KindLabel: "count", Kind: "key-value", Key: "string", Value: value,
+	describe := func(value string) *manifest.Manifest {
+		return &manifest.Manifest{Format: manifest.Format, App: app,
+			Topics:       []manifest.Topic{{Topic: "orders", Operator: "orders", Role: "source", Key: "string", Value: "string", Partitions: 4}},
+			Repartitions: []manifest.Topic{{Topic: app + "-by-user-repartition", Operator: "by-user", Key: "string", Value: "string", Partitions: 4}},
+			Operators:    []manifest.Operator{{Name: "counts", KindLabel: "count", Store: "counts"}},
+			Stores: []manifest.Store{{Name: "counts", Operator: "counts", KindLabel: "count", Kind: "key-value", Key: "string", Value: value,
 				Changelog: app + "-counts-changelog", Partitions: 4, Permanent: true}}}
 	}
-	file := func(m *deploy.Manifest) string {
+	file := func(m *manifest.Manifest) string {
 		data, err := m.Encode()
 		if err != nil {
 			t.Fatal(err)
@@ -42,19 +43,19 @@ func TestTopologyPlan(t *testing.T) {
 		{nil, "--app is missing"},
 		{[]string{"--app", app}, "has no plan in the cluster"},
 		{[]string{"--file", filepath.Join(t.TempDir(), "none")}, "--file"},
-		{[]string{"--file", file(&deploy.Manifest{Format: 7, App: app})}, "it has format 7"},
-		{[]string{"--file", file(manifest("int64")), "--app", "other"}, `it is the plan of app "` + app},
+		{[]string{"--file", file(&manifest.Manifest{Format: 7, App: app})}, "it has format 7"},
+		{[]string{"--file", file(describe("int64")), "--app", "other"}, `it is the plan of app "` + app},
 	} {
 		if _, err := l.Try(t.Context(), "", append([]string{"topology", "plan"}, test.args...)...); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%q: error %v, want %q", test.args, err, test.want)
 		}
 	}
-	if out := l.Run("", "topology", "plan", "--file", file(manifest("int64"))); !strings.Contains(out, "has not run yet") {
+	if out := l.Run("", "topology", "plan", "--file", file(describe("int64"))); !strings.Contains(out, "has not run yet") {
 		t.Errorf("compared with nothing:\n%s", out)
 	}
 
-	l.writePlan(app, manifest("int64"))
-	for _, topic := range manifest("int64").InternalTopics() {
+	l.writePlan(app, describe("int64"))
+	for _, topic := range describe("int64").InternalTopics() {
 		l.Run("", "topic", "create", topic)
 	}
 	out := l.Run("", "topology", "plan", "--app", app)
@@ -64,20 +65,20 @@ func TestTopologyPlan(t *testing.T) {
 			t.Errorf("the plan lacks %q:\n%s", want, out)
 		}
 	}
-	var shown deploy.Manifest
+	var shown manifest.Manifest
 	if err := json.Unmarshal([]byte(l.Run("", "topology", "plan", "--app", app, "--json")), &shown); err != nil || shown.Stores[0].Value != "int64" {
 		t.Errorf("got %+v, error %v", shown, err)
 	}
-	if out := l.Run("", "topology", "plan", "--file", file(manifest("int64"))); !strings.Contains(out, "is the one that ran last") {
+	if out := l.Run("", "topology", "plan", "--file", file(describe("int64"))); !strings.Contains(out, "is the one that ran last") {
 		t.Errorf("compared with itself:\n%s", out)
 	}
 	var incompatible *IncompatiblePlanError
-	out, err := l.Try(t.Context(), "", "topology", "plan", "--file", file(manifest("string")))
+	out, err := l.Try(t.Context(), "", "topology", "plan", "--file", file(describe("string")))
 	if !errors.As(err, &incompatible) || incompatible.ExitCode() != 2 ||
 		!strings.Contains(out, `incompatible: operator "counts": store "counts": the serde of its values changed from int64 to string`) {
 		t.Errorf("error %v with\n%s", err, out)
 	}
-	out, err = l.Try(t.Context(), "", "topology", "plan", "--json", "--file", file(manifest("string")))
+	out, err = l.Try(t.Context(), "", "topology", "plan", "--json", "--file", file(describe("string")))
 	var compared deploy.Comparison
 	if jsonErr := json.Unmarshal([]byte(out), &compared); jsonErr != nil || err == nil || compared.Class != deploy.Incompatible || len(compared.Differences) != 1 {
 		t.Errorf("got %+v, errors %v and %v", compared, err, jsonErr)
@@ -85,8 +86,8 @@ func TestTopologyPlan(t *testing.T) {
 
 	// A reset deletes the plan, but keeps the rows of a Permanent store.
 	app += "-typed"
-	typed := func(value string) *deploy.Manifest {
-		m := manifest(value)
+	typed := func(value string) *manifest.Manifest {
+		m := describe(value)
 		m.Stores[0].Types = []plan.StoredType{{Role: "values", Versions: []plan.TypeVersion{{Number: 1, Serde: value}}}}
 		return m
 	}
@@ -102,7 +103,7 @@ func TestTopologyPlan(t *testing.T) {
 }
 
 // writePlan writes what an app writes at its start.
-func (l *leat) writePlan(app string, m *deploy.Manifest) {
+func (l *leat) writePlan(app string, m *manifest.Manifest) {
 	l.T.Helper()
 	data, err := m.Encode()
 	if err != nil {

@@ -24,7 +24,7 @@ import (
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/console"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
 )
@@ -80,7 +80,7 @@ func New(p *topology.Plan, cfg stream.Config, options Options) (*Console, error)
 		visitor = func(r *http.Request) console.Visitor { return console.Visitor{User: options.User(r), Cluster: cluster} }
 	}
 	physical := plan.Open(p).For(cfg.AppID)
-	program := deploy.NewManifest(physical, cfg.AppID, nil)
+	program := manifest.New(physical, cfg.AppID, nil)
 	pages, err := console.New(console.Config{
 		Visitor: visitor, Prefix: strings.TrimSuffix(options.Prefix, "/"), Secret: sharedSecret(cfg.Query.Token),
 		ExcludeTopics: options.ExcludeTopics, Apps: query.Port(cfg.Query).Credentials(), Logger: cfg.Logger,
@@ -126,8 +126,8 @@ func sharedSecret(queryToken string) string {
 }
 
 // rollupApp returns the program's app if it rolls up metrics, or "".
-func rollupApp(program *deploy.Manifest) string {
-	if slices.ContainsFunc(program.Operators, func(o deploy.ManifestOperator) bool { return o.Holds == prop.HoldsSamples }) {
+func rollupApp(program *manifest.Manifest) string {
+	if slices.ContainsFunc(program.Operators, func(o manifest.Operator) bool { return o.Holds == prop.HoldsSamples }) {
 		return program.App
 	}
 	return ""

@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // confirmReset checks that the app will be able to start after a reset, and logs the reset's consequences. On a
@@ -32,7 +32,7 @@ func (j *job) confirmReset(ctx context.Context) error {
 		return err
 	}
 	if report.ReadsAgain() {
-		report.Outputs = deploy.NewManifest(j.plan, j.config.AppID, nil).Outputs() // this version's outputs, not the deployed version's
+		report.Outputs = manifest.New(j.plan, j.config.AppID, nil).Outputs() // this version's outputs, not the deployed version's
 	}
 	removed := j.removedSourceWarnings(report)
 	report.Sources = j.resumedSources(report)

@@ -8,12 +8,12 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/stream/admin"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // manifest describes the program. The operator has chosen it, and so has named its topics.
-func (j *job) manifest() *deploy.Manifest { return deploy.NewManifest(j.plan, j.config.AppID, nil) }
+func (j *job) manifest() *manifest.Manifest { return manifest.New(j.plan, j.config.AppID, nil) }
 
 // save writes a savepoint to dir.
 func (j *job) save(ctx context.Context, dir string, retire bool) error {

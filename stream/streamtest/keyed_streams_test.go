@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -163,7 +164,7 @@ func TestRemediesForAStreamThatIsNotCorrected(t *testing.T) {
 	} {
 		a := startSelling(t, selling(func(_ *topology.Topology, s *soldItems) { sizes(s, 1).To(shopReport) }))
 		planned := a.deploy(selling(func(_ *topology.Topology, s *soldItems) { c.first(s) }), "topic report")
-		if said := planned + strings.Join(a.cluster().Manifest.LastFindings(), "\n"); !strings.Contains(said, advice) {
+		if said := planned + strings.Join(deploy.LastFindings(a.cluster().Manifest), "\n"); !strings.Contains(said, advice) {
 			t.Errorf("%q is missing from %s", advice, said)
 		}
 		a.expectReport("a=4 b=4")

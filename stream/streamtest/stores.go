@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/internal/state/changelog"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -210,7 +210,7 @@ type WindowStore[K, V any] struct{ windows[K, V] }
 func (d *Driver) WindowStore[K, V any](name string, key topology.Serde[K], value topology.Serde[V]) *WindowStore[K, V] {
 	d.t.Helper()
 	keys := func(spec state.Spec) topology.Serde[topology.WindowedKey[K]] {
-		for _, s := range deploy.NewManifest(d.plan, appID, nil).Stores {
+		for _, s := range manifest.New(d.plan, appID, nil).Stores {
 			if s.Name == spec.Name && s.Windows != nil && s.Windows.Calendar != nil {
 				return plan.CalendarKeys(key, s.Windows.Calendar)
 			}

@@ -18,8 +18,8 @@ import (
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/internal/health/status"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -73,7 +73,7 @@ type app struct {
 	rebuilds   []*app
 	graph      status.Graph
 	// plan is the plan reported by a running process. If no process responds, it is the stored plan, or nil.
-	plan *deploy.Manifest
+	plan *manifest.Manifest
 }
 
 type processRow struct {
@@ -141,7 +141,7 @@ func (r *request) appWithRecords(ctx context.Context) (*app, error) {
 var errNoProcess = statusError{http.StatusServiceUnavailable, "none of the app's processes is responding: check the Tasks tab"}
 
 // programOf returns the plan of the program that serves the console, or nil if app is another app.
-func (s *session) programOf(app string) *deploy.Manifest {
+func (s *session) programOf(app string) *manifest.Manifest {
 	if program := s.console.cfg.Program; program != nil && program.App == app {
 		return program
 	}
@@ -323,7 +323,7 @@ func plausible(g *status.Graph) bool {
 }
 
 // partsOf returns the number of elements in plan m, or 0 if m is nil.
-func partsOf(m *deploy.Manifest) int {
+func partsOf(m *manifest.Manifest) int {
 	if m == nil {
 		return 0
 	}
@@ -335,7 +335,7 @@ func partsOf(m *deploy.Manifest) int {
 }
 
 // topicsOf returns a graph that contains only the topics of plan m. If m is nil, the graph is empty.
-func topicsOf(m *deploy.Manifest) *status.Graph {
+func topicsOf(m *manifest.Manifest) *status.Graph {
 	g := &status.Graph{}
 	if m == nil {
 		return g

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/tool/decode"
 	"github.com/leatlog/leat/stream/internal/lifecycle/declared"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 const (
@@ -83,7 +83,7 @@ type causeKey struct{ operator, pattern string }
 func lettersPage(ctx context.Context, r *request, a *app) (any, error) {
 	d := lettersData{appHead: a.appHead, Topics: []letterTopic{}}
 	d.Done, _ = strconv.ParseUint(r.FormValue("done"), 10, 63) // the parameter is optional
-	manifest := cmp.Or(a.plan, &deploy.Manifest{})
+	manifest := cmp.Or(a.plan, &manifest.Manifest{})
 	for _, topic := range a.graph.DeadLetters {
 		t := letterTopic{Topic: topic, Groups: []letterGroup{}, schemas: r.console.cfg.Schemas.Decode, causes: map[causeKey][]letterGroup{}}
 		report, err := r.redrive(ctx, redrive.Options{App: a.App, Topic: topic, DryRun: true, Each: func(partition int32, letter *plan.Record, incomplete bool) error {
@@ -100,7 +100,7 @@ func lettersPage(ctx context.Context, r *request, a *app) (any, error) {
 	return d, nil
 }
 
-func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool, manifest *deploy.Manifest) error {
+func (t *letterTopic) add(partition int32, letter *plan.Record, incomplete bool, manifest *manifest.Manifest) error {
 	t.More = t.Waiting == countedDeadLetters
 	if t.More {
 		return errEnoughDeadLetters

@@ -7,17 +7,17 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 type planData struct {
 	appHead
 	// Running is nil if the plan is not known.
-	Running *deploy.Manifest `json:"running"`
+	Running *manifest.Manifest `json:"running"`
 }
 
 // Topics returns the topics of the running plan, without the changelogs.
-func (d planData) Topics() []deploy.ManifestTopic {
+func (d planData) Topics() []manifest.Topic {
 	return slices.Concat(d.Running.Topics, d.Running.Repartitions)
 }
 

@@ -16,8 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/health/status"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -189,7 +189,7 @@ func TestDeadLettersAreGroupedByOperatorAndError(t *testing.T) {
 	topic := letterTopic{causes: map[causeKey][]letterGroup{}}
 	add := func(operator, text string, at int64) {
 		headers := []plan.Header{{Key: plan.HeaderOperator, Value: []byte(operator)}, {Key: plan.HeaderError, Value: []byte(text)}}
-		must(t, topic.add(0, &plan.Record{Timestamp: at, Headers: headers}, false, &deploy.Manifest{}))
+		must(t, topic.add(0, &plan.Record{Timestamp: at, Headers: headers}, false, &manifest.Manifest{}))
 	}
 	for i := range int64(10) {
 		add("parse", fmt.Sprintf("order o-%d has the unknown field %q", i, strings.Repeat("x", int(i))), 100-i)
@@ -278,7 +278,7 @@ func TestAppWithoutAGroupIsListed(t *testing.T) {
 	f.topic("meal-plan", 1)
 	f.topic("shop-plan", 1)
 	must(t, plantopic.Write(t.Context(), f.client, "meal", "monday", []byte("soup"), time.Now()))
-	manifest, err := (&deploy.Manifest{Format: deploy.ManifestFormat, App: "shop"}).Encode()
+	manifest, err := (&manifest.Manifest{Format: manifest.Format, App: "shop"}).Encode()
 	must(t, err)
 	must(t, plantopic.Write(t.Context(), f.client, "shop", "shop/lifecycle/1/a", []byte(`{"generation":1,"manifest":`+string(manifest)+"}"), time.Now()))
 	must(t, plantopic.WriteIntent(t.Context(), f.client, "shop", plantopic.Running, time.Now()))

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -70,9 +70,9 @@ func TestRunningAppShowsWhatItsLastDeployRebuilt(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	f.topic("shop-plan", 1)
-	m := &deploy.Manifest{Format: deploy.ManifestFormat, App: "shop"}
+	m := &manifest.Manifest{Format: manifest.Format, App: "shop"}
 	m.Generation = 1
-	m.Entries = []deploy.Entry{{Place: "store totals", Generation: 1, Verified: &deploy.Finding{Lost: 2, MissedUntil: plan.NoTime}}}
+	m.Entries = []manifest.Entry{{Place: "store totals", Generation: 1, Verified: &manifest.Finding{Lost: 2, MissedUntil: plan.NoTime}}}
 	manifest, err := m.Encode()
 	must(t, err)
 	must(t, plantopic.Write(t.Context(), f.client, "shop", "shop/lifecycle/1/a", []byte(`{"generation":1,"manifest":`+string(manifest)+"}"), time.Now()))

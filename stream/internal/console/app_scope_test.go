@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // No ACL says what a super user's app may read, but its own console knows the program.
@@ -26,7 +26,7 @@ func TestSuperUsersAppSeesItsOwnDeadLetters(t *testing.T) {
 
 	built, err := a.topology(time.Minute).Build()
 	must(t, err)
-	own := fixtureWith(t, a.bootstrap, func(c *Console) { c.cfg.Program = deploy.NewManifest(plan.Open(built), "revenue", nil) })
+	own := fixtureWith(t, a.bootstrap, func(c *Console) { c.cfg.Program = manifest.New(plan.Open(built), "revenue", nil) })
 	own.until("/apps/revenue/dead-letters", "Atlantis")
 }
 

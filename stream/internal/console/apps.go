@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream/internal/health/apphealth"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -56,7 +57,7 @@ func (r appRow) WatermarkText() string {
 func (a *app) row() appRow {
 	row := appRow{appHead: a.appHead, Processes: len(a.facts.Processes), Lag: a.lag, WatermarkAge: a.watermarkAge(), CatchUp: a.catchUp(), Problems: a.listedProblems()}
 	if a.Access != seeTasks {
-		row.Rebuilt = shortFindings(a.facts.Manifest.LastFindings())
+		row.Rebuilt = shortFindings(deploy.LastFindings(a.facts.Manifest))
 	}
 	for _, rebuild := range a.rebuilds {
 		row.Rebuilds = append(row.Rebuilds, rebuild.asRebuild())

@@ -22,7 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/httpguard"
 	"github.com/leatlog/leat/stream/internal/health/status"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Config configures a [Console].
@@ -42,7 +42,7 @@ type Config struct {
 	RollupApp string
 	// Program is set if an app serves the console with its own permissions. Visitors see that app's records even though the app may
 	// only write its outputs, and its topics count as named by the operator (see package scope).
-	Program *deploy.Manifest
+	Program *manifest.Manifest
 	// Open allows unauthenticated visitors from non-loopback addresses.
 	Open bool
 	// Prefix is the path under which the console is mounted, such as "/admin/leat". Requests must still contain it. Default:

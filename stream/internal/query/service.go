@@ -28,6 +28,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/health/appstate"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/internal/query/included"
 	"github.com/leatlog/leat/stream/report"
@@ -89,7 +90,7 @@ type Service struct {
 	cfg     Config
 	counts  []int32 // number of tasks of each sub-topology
 	stores  map[string]storeInfo
-	flow    deploy.Flow
+	flow    manifest.Flow
 	client  *status.Client
 	address string // at which other processes reach the port, or ""
 	http    http.Server
@@ -121,13 +122,13 @@ type storeInfo struct {
 // identify returns a string that stays the same across a deploy if the deploy keeps the store's rows. The changelog's
 // name serves that purpose, because a deploy that doesn't keep the rows replaces the changelog. Deploys don't check
 // stores without a changelog, so for those the app's whole structure must match.
-func identify(m *deploy.Manifest, name string) string {
+func identify(m *manifest.Manifest, name string) string {
 	for _, s := range m.Stores {
 		if s.Name == name && s.Changelog != "" {
 			return s.Changelog
 		}
 	}
-	return fmt.Sprint(m.Structure())
+	return fmt.Sprint(deploy.Structure(m))
 }
 
 func windowsOf(sub *plan.SubTopology, store string) *plan.Windows {

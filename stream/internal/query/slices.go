@@ -42,7 +42,7 @@ func (q *Service) scan(ctx context.Context, req *Request, yield func(Row, error)
 }
 
 // partialWindows returns a function that reports whether to hide a row. If a deploy has added a window store, its earliest
-// windows missed some records. See deploy.Entry.
+// windows missed some records. See manifest.Entry.
 func (q *Service) partialWindows(store string) func(key []byte) bool {
 	began, added := q.cfg.Startup.Deployment().Began[store]
 	if !added {

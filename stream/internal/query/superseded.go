@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/shape"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -21,7 +21,7 @@ type generation struct {
 	revision int64
 	program  string
 	// readable contains the stores whose rows this program would decode correctly.
-	readable map[string]deploy.ManifestStore
+	readable map[string]manifest.Store
 }
 
 // askServing makes one attempt to answer a request in a process that is superseded, or waits for a rescale's cutover.
@@ -64,7 +64,7 @@ func (q *Service) servingGeneration(ctx context.Context) (*generation, error) {
 	}
 	next := &generation{revision: record.Revision, program: record.Program}
 	if record.Manifest != nil {
-		manifest, err := deploy.DecodeManifest(record.Manifest)
+		manifest, err := manifest.Decode(record.Manifest)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", errOtherVersion, err)
 		}
@@ -75,17 +75,17 @@ func (q *Service) servingGeneration(ctx context.Context) (*generation, error) {
 }
 
 // readableStores returns the writer's stores that the reader's program can query.
-func readableStores(reader, writer *deploy.Manifest) map[string]deploy.ManifestStore {
-	readable := map[string]deploy.ManifestStore{}
+func readableStores(reader, writer *manifest.Manifest) map[string]manifest.Store {
+	readable := map[string]manifest.Store{}
 	for _, other := range writer.Stores {
-		if slices.ContainsFunc(reader.Stores, func(own deploy.ManifestStore) bool { return own.Name == other.Name && canReadStore(own, other) }) {
+		if slices.ContainsFunc(reader.Stores, func(own manifest.Store) bool { return own.Name == other.Name && canReadStore(own, other) }) {
 			readable[other.Name] = other
 		}
 	}
 	return readable
 }
 
-func canReadStore(reader, writer deploy.ManifestStore) bool {
+func canReadStore(reader, writer manifest.Store) bool {
 	switch {
 	case reader.Kind != writer.Kind, reader.Layout != writer.Layout, reader.Fold != writer.Fold:
 		return false

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // deployed is what the survey knows of the deployed app.
@@ -106,7 +106,7 @@ func (r *replay) findTopics(ctx context.Context) (err error) {
 			return fmt.Errorf("topic %q does not exist, so there is nothing to replay: connect to the cluster of the deployed app", in.Name)
 		}
 	}
-	for _, name := range deploy.ExternalTopics(r.Plan) {
+	for _, name := range manifest.ExternalTopics(r.Plan) {
 		partitions[name] = cmp.Or(partitions[name], r.Plan.SettingsOf(name, partitions).Partitions, 1)
 	}
 	for _, s := range r.Plan.SubTopologies {

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // IDs tracks the IDs of the app's topics. A recreated topic has the same name but a new ID, which invalidates
@@ -88,7 +89,7 @@ func (t *IDs) Note(topics map[string]*client.Topic) {
 
 // RanWith loads the inputs' IDs from the previous run's manifest. They reveal which topics have been recreated since,
 // even if the committed offsets were deleted along with the topic.
-func (t *IDs) RanWith(old *deploy.Manifest) {
+func (t *IDs) RanWith(old *manifest.Manifest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, topic := range old.Topics {

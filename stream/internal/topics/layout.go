@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // LayOut computes the layout from the plan and the cluster's topics. It treats the outputs in assumed as if they
@@ -98,7 +98,7 @@ func (set *Set) keepRewoundPartitions(ctx context.Context, layout *assign.Layout
 // missingTopics returns the inputs and outputs that the app cannot start without, and that are neither found nor assumed.
 func (set *Set) missingTopics(found map[string]*client.Topic, assumed []string) []string {
 	used := set.Names()
-	return slices.DeleteFunc(deploy.ExternalTopics(set.cfg.Plan), func(name string) bool {
+	return slices.DeleteFunc(manifest.ExternalTopics(set.cfg.Plan), func(name string) bool {
 		isCreatedLater := set.cfg.Plan.IsOwnEvents(name) || set.cfg.Plan.FeedOf(name) != nil
 		return isCreatedLater || found[name] != nil || slices.Contains(assumed, name) || !slices.Contains(used, name)
 	})

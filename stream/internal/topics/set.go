@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // ErrPartitionsAdded means that partitions were added to a topic by which the app's state is partitioned. The app
@@ -120,8 +120,8 @@ func (set *Set) TaskCount(sub int) int32 {
 }
 
 // Manifest describes the durable state of the app.
-func (set *Set) Manifest() *deploy.Manifest {
-	return deploy.NewManifest(set.cfg.Plan, set.cfg.App, set.Layout().Partitions)
+func (set *Set) Manifest() *manifest.Manifest {
+	return manifest.New(set.cfg.Plan, set.cfg.App, set.Layout().Partitions)
 }
 
 // PartitionsOf returns the partitions that the layout has for some topics.

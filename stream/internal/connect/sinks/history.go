@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/sink"
 )
@@ -48,7 +48,7 @@ func (w *writer) findPosition(ctx context.Context) (position int64, err error) {
 	restore := w.cfg.Startup.Restore()
 	convergence, mayBeAhead := restore.Sinks[w.partition.Topic]
 	followsRestore := mayBeAhead && w.metadata.RestoredTo != checkpoint.SumOf(restore.Cluster)
-	if followsRestore && convergence == deploy.Swept && w.Target.Sweep != nil {
+	if followsRestore && convergence == manifest.Swept && w.Target.Sweep != nil {
 		if err := w.awaitSweep(ctx, restore.Cluster); err != nil {
 			return 0, err
 		}

@@ -10,12 +10,13 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/topology/sink"
 )
 
 // After the cluster was restored from a backup, a target can have rows whose keys the app has never heard of. A sweep
-// deletes them (see deploy.Restore):
+// deletes them (see manifest.Restore):
 //
 //  1. The tasks send all of the table's rows to the sink's topic. Meanwhile, no writer writes to the target.
 //  2. The writer of partition 0 passes the topic's unwritten records to the target, which deletes all rows with other keys.
@@ -84,7 +85,7 @@ func (w *writer) isCorrecting(ctx context.Context) (bool, error) {
 		return false, fmt.Errorf("topic %q has lost the app's plan", plan.ManifestTopicName(w.cfg.App))
 	}
 	commits, err := plantopic.ReadCommits(ctx, w.cfg.Client, w.cfg.App, false)
-	return manifest.IsCorrectingSink(w.partition.Topic, commits), err
+	return deploy.IsCorrectingSink(manifest, w.partition.Topic, commits), err
 }
 
 func (w *writer) sweep(ctx context.Context, cluster string, checkpoints []checkpoint.Sink) error {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // noteFormat records in the bookmark that the topic contains records in this program's format, so that a later deploy
@@ -15,11 +15,11 @@ func (s *session) noteFormat() {
 		return
 	}
 	s.formatNoted = true
-	others := slices.DeleteFunc(s.bookmark.Formats, func(f deploy.FeedFormat) bool { return f.Is(s.Types) })
+	others := slices.DeleteFunc(s.bookmark.Formats, func(f manifest.FeedFormat) bool { return f.Is(s.Types) })
 	for i := range others {
 		others[i].ReplacedAt = cmp.Or(others[i].ReplacedAt, s.cfg.Now().UnixMilli())
 	}
-	s.bookmark.Formats = append(others, deploy.FeedFormat{Types: s.Types})
+	s.bookmark.Formats = append(others, manifest.FeedFormat{Types: s.Types})
 }
 
 // clearFormats records in the bookmark that none of a table's rows has an earlier format any more.
@@ -40,7 +40,7 @@ func (s *session) forgetFormats(expired arrival, deletedBelow map[client.Partiti
 	}
 	s.lock.Lock()
 	defer s.lock.Unlock()
-	isGone := func(f deploy.FeedFormat) bool { return f.ReplacedAt != 0 && f.ReplacedAt <= expired.At }
+	isGone := func(f manifest.FeedFormat) bool { return f.ReplacedAt != 0 && f.ReplacedAt <= expired.At }
 	if slices.ContainsFunc(s.bookmark.Formats, isGone) {
 		s.bookmark.Formats = slices.DeleteFunc(s.bookmark.Formats, isGone)
 		s.open.changed = true

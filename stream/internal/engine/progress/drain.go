@@ -7,13 +7,13 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Waiting filters places down to the topics and stores that hold unfinished records. If none of an app's places do,
 // the app has fully processed every record below its committed offsets.
-func (s *Snapshot) Waiting(places []deploy.Place) []deploy.Place {
-	return slices.DeleteFunc(slices.Clone(places), func(place deploy.Place) bool {
+func (s *Snapshot) Waiting(places []manifest.WaitingPlace) []manifest.WaitingPlace {
+	return slices.DeleteFunc(slices.Clone(places), func(place manifest.WaitingPlace) bool {
 		switch {
 		case !s.Exists(place.Topic): // the user has deleted the topic
 			return true
@@ -143,15 +143,15 @@ func latestPassedOn(sub *plan.SubTopology, source int, saved *checkpoint.Checkpo
 
 // Drained reports whether a drain is complete, and returns the places that still hold unfinished records. s must come
 // from [Snapshot.Draining], and include the end offsets of every topic that the app reads.
-func (s *Snapshot) Drained(m *deploy.Manifest) (waiting []deploy.Place, drained bool) {
-	waiting = s.Waiting(m.Places())
-	return waiting, s.readsNoMore(m) && !slices.ContainsFunc(waiting, deploy.Place.Drains)
+func (s *Snapshot) Drained(m *manifest.Manifest) (waiting []manifest.WaitingPlace, drained bool) {
+	waiting = s.Waiting(m.WaitingPlaces())
+	return waiting, s.readsNoMore(m) && !slices.ContainsFunc(waiting, manifest.WaitingPlace.Drains)
 }
 
 // readsNoMore reports whether a draining app has processed all input before its horizon, and no task has unfinished
 // work.
-func (s *Snapshot) readsNoMore(m *deploy.Manifest) bool {
-	return !slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t deploy.ManifestTopic) bool {
+func (s *Snapshot) readsNoMore(m *manifest.Manifest) bool {
+	return !slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t manifest.Topic) bool {
 		return t.Role != "sink" && slices.ContainsFunc(s.Topics[t.Topic], func(p Partition) bool {
 			return p.Calling != 0 || (t.Role == "source" && (p.End == Unknown || p.Behind(p.End)))
 		})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // offsets describes a partition for [snapshotOf].
@@ -49,7 +49,7 @@ func TestAnswersAgreeAboutUnreadOffsets(t *testing.T) {
 		if complete := tracker.Observe(s).Clock.Proven != 0; err != nil || ended == c.work || complete == c.work {
 			t.Errorf("%s: end of input: %t (%v), complete for the tracker: %t, want %t", name, ended, err, complete, !c.work)
 		}
-		if waiting := s.Waiting([]deploy.Place{{Topic: between}}); len(waiting) > 0 != c.waits {
+		if waiting := s.Waiting([]manifest.WaitingPlace{{Topic: between}}); len(waiting) > 0 != c.waits {
 			t.Errorf("%s: waiting %v, want any: %t", name, waiting, c.waits)
 		}
 	}
@@ -91,24 +91,24 @@ func TestSelectOverlooksNoPartition(t *testing.T) {
 }
 
 func TestWaiting(t *testing.T) {
-	topic := deploy.Place{Topic: between}
-	store := deploy.Place{Topic: "changelog", Store: &deploy.ManifestStore{Name: "calls", Sources: []string{"in"}}}
+	topic := manifest.WaitingPlace{Topic: between}
+	store := manifest.WaitingPlace{Topic: "changelog", Store: &manifest.Store{Name: "calls", Sources: []string{"in"}}}
 	holding := func(store string, id byte) checkpoint.Checkpoint {
 		return checkpoint.Checkpoint{Work: checkpoint.Work{Holding: checkpoint.SetOf([]string{store})}, TopicID: [16]byte{id}}
 	}
 	for name, c := range map[string]struct {
 		partitions []offsets
-		want       []deploy.Place
+		want       []manifest.WaitingPlace
 	}{
 		"all is committed":      {[]offsets{{topic: between, committed: 3, end: 3}, {topic: "changelog", end: 7}}, nil},
-		"one partition is not":  {[]offsets{{topic: between}, {topic: between, committed: 2, end: 3}}, []deploy.Place{topic}},
-		"one has no leader":     {[]offsets{{topic: between, end: Unknown}}, []deploy.Place{topic}},
-		"the store holds":       {[]offsets{{topic: "changelog"}, {topic: "in", metadata: holding("calls", 1)}}, []deploy.Place{store}},
-		"its input is new":      {[]offsets{{topic: "changelog"}, {topic: "in", metadata: holding("calls", 2)}}, []deploy.Place{store}},
+		"one partition is not":  {[]offsets{{topic: between}, {topic: between, committed: 2, end: 3}}, []manifest.WaitingPlace{topic}},
+		"one has no leader":     {[]offsets{{topic: between, end: Unknown}}, []manifest.WaitingPlace{topic}},
+		"the store holds":       {[]offsets{{topic: "changelog"}, {topic: "in", metadata: holding("calls", 1)}}, []manifest.WaitingPlace{store}},
+		"its input is new":      {[]offsets{{topic: "changelog"}, {topic: "in", metadata: holding("calls", 2)}}, []manifest.WaitingPlace{store}},
 		"another store holds":   {[]offsets{{topic: "changelog"}, {topic: "in", metadata: holding("timers", 1)}}, nil},
 		"the changelog is gone": {[]offsets{{topic: "in", metadata: holding("calls", 1)}}, nil},
 	} {
-		if got := snapshotOf(0, c.partitions...).Waiting([]deploy.Place{topic, store}); !slices.Equal(got, c.want) {
+		if got := snapshotOf(0, c.partitions...).Waiting([]manifest.WaitingPlace{topic, store}); !slices.Equal(got, c.want) {
 			t.Errorf("%s: waiting %v, want %v", name, got, c.want)
 		}
 	}
@@ -165,7 +165,7 @@ func TestEndOfInput(t *testing.T) {
 }
 
 func TestWait(t *testing.T) {
-	flow := deploy.Flow{"in": {between}, between: {"sink"}, "sink": nil}
+	flow := manifest.Flow{"in": {between}, between: {"sink"}, "sink": nil}
 	// A step has the committed offset and the end of each of the three topics, and the position that the wait lacks then.
 	type step struct {
 		n       [6]int64
@@ -250,7 +250,7 @@ func TestFreshness(t *testing.T) {
 // The record has advanced the watermark to 70. Downstream of the repartition, this closes a window only in the second
 // task.
 func TestWaitIncludesTheWindowsThatARecordCloses(t *testing.T) {
-	w := NewWait(deploy.Flow{"in": {between}, between: nil}, Position{Topic: "in", Offset: 1}, nil)
+	w := NewWait(manifest.Flow{"in": {between}, between: nil}, Position{Topic: "in", Offset: 1}, nil)
 	at := func(applied, due int64) offsets {
 		return offsets{topic: between, metadata: checkpoint.Checkpoint{
 			Input: checkpoint.Input{Writers: &checkpoint.Writers{Applied: plan.Watermark{Time: applied}, Due: due}},

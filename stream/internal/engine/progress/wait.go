@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Position is an offset in a partition. It mirrors stream.Position.
@@ -27,7 +27,7 @@ func (s *Snapshot) Lacks(at Position) bool { return s.Processed(at) < at.Offset 
 //
 // A task commits a record's offset only after its results are replicated. So once the offset is committed, the
 // results lie below the current end offsets of the next topics downstream. Wait then waits for those end offsets to
-// be committed, and so on, stage by stage (see [deploy.Flow.Stages]):
+// be committed, and so on, stage by stage (see [manifest.Flow.Stages]):
 //
 //	snapshot   orders           by-city-repartition       rows-sink
 //	1          41 of 42
@@ -47,7 +47,7 @@ type Wait struct {
 	// Ends holds the end offsets of the downstream stages. All results lie below them.
 	Ends []Position
 
-	flow       deploy.Flow
+	flow       manifest.Flow
 	stages     [][]string
 	needed     []Position       // the offsets that stages[0] must reach
 	watermarks map[string]int64 // the watermarks that the readers of stages[0] must apply
@@ -56,7 +56,7 @@ type Wait struct {
 
 // NewWait returns a wait that ends when the app has committed all results of the records before at. If to isn't nil,
 // the wait ends as soon as the results have reached those topics.
-func NewWait(flow deploy.Flow, at Position, to []string) *Wait {
+func NewWait(flow manifest.Flow, at Position, to []string) *Wait {
 	w := &Wait{flow: flow, stages: flow.Stages(at.Topic, to), needed: []Position{at}}
 	if to != nil {
 		w.skipped = 1

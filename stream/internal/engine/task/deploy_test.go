@@ -30,7 +30,7 @@ func (w *world) deploy(top *topology.Topology) {
 	}
 	next.manifest = deploy.NewChange(w.manifest, next.manifest).Succeed(commits).Manifest()
 	w.manifest = next.manifest
-	w.deployment = next.manifest.Deployment()
+	w.deployment = deploy.Deployment(next.manifest)
 	w.plan = next.plan
 	w.layout = next.layout
 	w.trackers = next.trackers

@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/engine/task"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -35,7 +35,7 @@ type world struct {
 	*rand.Rand
 	t         *testing.T
 	plan      *plan.Physical
-	manifest  *deploy.Manifest
+	manifest  *manifest.Manifest
 	layout    *assign.Layout
 	log       map[partition][]plan.Record
 	committed map[partition]task.Offset
@@ -77,12 +77,12 @@ func newWorld(t *testing.T, top *topology.Topology, random *rand.Rand) *world {
 		cacheBytes: []int{0, 2000, 1 << 20}[random.IntN(3)], sortBytes: []int{0, 3000}[random.IntN(2)],
 	}
 	external := map[string]int32{}
-	for _, name := range deploy.ExternalTopics(w.plan) {
+	for _, name := range manifest.ExternalTopics(w.plan) {
 		external[name] = partitions
 	}
 	w.layout, err = assign.NewLayout(w.plan, app, external)
 	check(t, err)
-	w.manifest = deploy.NewManifest(w.plan, app, w.layout.Partitions)
+	w.manifest = manifest.New(w.plan, app, w.layout.Partitions)
 	for _, s := range w.plan.SubTopologies {
 		if s.NeedsProgress() {
 			w.trackers[s.ID] = progress.NewTracker(w.plan, app, s.ID, progress.Limits{Order: 100 * time.Millisecond, Idle: idleTime})

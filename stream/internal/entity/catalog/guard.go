@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -63,7 +64,7 @@ func Compare(ctx context.Context, c *client.Client, compared *deploy.Comparison)
 
 // CheckOwners returns an error if one of the manifest's entities belongs to another app, unless the entity names that
 // app as its FormerApp. It skips catalogs that the client isn't authorized to read.
-func CheckOwners(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
+func CheckOwners(ctx context.Context, c *client.Client, m *manifest.Manifest) error {
 	for i, e := range m.Entities {
 		last, err := Read(ctx, c, e.Name)
 		if err == nil && last.App != e.FormerApp {

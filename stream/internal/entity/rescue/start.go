@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Program describes the program that is about to use events topics.
@@ -84,7 +84,7 @@ func (p Program) checkStores(ctx context.Context, entity string) error {
 
 func (p Program) checkCluster(ctx context.Context) error {
 	topics := p.used()
-	for _, name := range deploy.ExternalTopics(p.Plan) { // includes topics that the program only declares or prints
+	for _, name := range manifest.ExternalTopics(p.Plan) { // includes topics that the program only declares or prints
 		entity, mayBeEvents := entityinfo.Events.Entity(name)
 		if mayBeEvents && p.Plan.Declared[name].Retention == math.MaxInt64 && !slices.Contains(topics, catalog.EventsOf(entity)) {
 			topics = append(topics, catalog.EventsOf(entity))

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/stream/internal/health/status"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 func TestAssess(t *testing.T) {
@@ -40,7 +40,7 @@ func TestAssess(t *testing.T) {
 		"a known problem and a gap":    {app(with(status.StuckSink), silent), "failing failing 1 1"},
 		"no access to the group":       {&Facts{GroupErr: denied, Intent: plantopic.Running}, "unknown unknown 0 1"},
 		"no access to the plan":        {&Facts{PlanErr: denied}, "stopped unknown 0 1"},
-		"never started":                {&Facts{Manifest: &deploy.Manifest{}}, "stopped unknown 0 1"},
+		"never started":                {&Facts{Manifest: &manifest.Manifest{}}, "stopped unknown 0 1"},
 		"crashed":                      {&Facts{Intent: plantopic.Running}, "down failing 1 0"},
 		"stopped for a deploy":         {&Facts{Intent: plantopic.Stopped, IntentTime: now, Backlog: 5}, "stopped stopped 0 0"},
 		"stopped for longer":           {&Facts{Intent: plantopic.Stopped, IntentTime: now.Add(-DeployTime), Backlog: 5}, "stopped stopped 1 0"},

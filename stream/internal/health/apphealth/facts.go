@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/stream/internal/health/status"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -23,8 +23,8 @@ type Facts struct {
 
 	// These fields come from the app's plan topic, and are incomplete if PlanErr is set. If a serving process has
 	// answered, Intent and IntentTime aren't needed, and may be left empty.
-	Stalls     []plantopic.Stall // reported by processes that haven't been able to join the group
-	Manifest   *deploy.Manifest  // nil if the manifest is missing or this release can't read it
+	Stalls     []plantopic.Stall  // reported by processes that haven't been able to join the group
+	Manifest   *manifest.Manifest // nil if the manifest is missing or this release can't read it
 	Unfinished plantopic.Unfinished
 	Intent     plantopic.Intent
 	IntentTime time.Time

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/health/status"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // maxProcesses caps the number of processes queried per app, because any client can join the app's group.
@@ -96,7 +96,7 @@ func (g *Gatherer) readGroup(ctx context.Context, f *Facts) error {
 	return nil
 }
 
-func (g *Gatherer) backlog(ctx context.Context, app string, manifest *deploy.Manifest) (sum int64, err error) {
+func (g *Gatherer) backlog(ctx context.Context, app string, manifest *manifest.Manifest) (sum int64, err error) {
 	group, err := DescribeGroup(ctx, g.Client, app)
 	if errors.Is(err, client.ErrUnknownGroup) {
 		return 0, nil
@@ -155,7 +155,7 @@ func (g *Gatherer) readPlanTopic(ctx context.Context, f *Facts, everything bool)
 			return nil
 		}
 	}
-	isOtherRelease := errors.Is(err, deploy.ErrManifest) && !errors.Is(err, deploy.ErrMalformed)
+	isOtherRelease := errors.Is(err, manifest.ErrUnreadable) && !errors.Is(err, manifest.ErrMalformed)
 	if err != nil && !isOtherRelease {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // NewGraph returns a plan's graph, without statistics. A repartition's writer and reader appear as one operator.
@@ -55,7 +55,7 @@ func NewGraph(p *plan.Physical, app string) Graph {
 }
 
 // GraphOfManifest returns the operators, edges and stores of a stored plan, without figures.
-func GraphOfManifest(m *deploy.Manifest) (g Graph) {
+func GraphOfManifest(m *manifest.Manifest) (g Graph) {
 	for _, o := range m.Operators {
 		g.addOperator(plan.Operator{
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Detail: o.Detail, Topic: o.Topic, Store: o.Store,

@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -44,8 +44,8 @@ type Status struct {
 	// SinkLag is the number of offsets that sinks have yet to write to their targets.
 	SinkLag int64 `json:"sink_lag,omitempty"`
 	Graph
-	Tasks []Task           `json:"tasks"`
-	Plan  *deploy.Manifest `json:"plan"`
+	Tasks []Task             `json:"tasks"`
+	Plan  *manifest.Manifest `json:"plan"`
 }
 
 // Graph is a topology with statistics, for one process or for the whole app.

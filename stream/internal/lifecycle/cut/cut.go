@@ -14,11 +14,12 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Rebuild describes a rebuild and the program that it follows. It is immutable.
 type Rebuild struct {
-	serving, own *deploy.Manifest
+	serving, own *manifest.Manifest
 	plan         *plan.Physical
 	inputs       []string
 	pending      *deploy.Rebuild
@@ -26,7 +27,7 @@ type Rebuild struct {
 	idleMS map[string]int64
 	// timed lists the stores that depend on event time. feeds describes what is upstream of each such store and each
 	// repartition topic, by name.
-	timed []*deploy.ManifestStore
+	timed []*manifest.Store
 	feeds map[string]feed
 }
 
@@ -49,9 +50,9 @@ func Plan(program *plan.Physical, app string, r *deploy.Rebuild, partitions map[
 }
 
 // New describes a rebuild that runs a plan from [Plan]. idle is the app's idle time.
-func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, idle time.Duration) *Rebuild {
+func New(serving *manifest.Manifest, pending *deploy.Rebuild, p *plan.Physical, idle time.Duration) *Rebuild {
 	app := plan.RebuildApp(serving.App, pending.ID)
-	r := &Rebuild{serving: serving, pending: pending, own: deploy.NewManifest(p, app, nil), plan: p, idleMS: map[string]int64{}, feeds: map[string]feed{}}
+	r := &Rebuild{serving: serving, pending: pending, own: manifest.New(p, app, nil), plan: p, idleMS: map[string]int64{}, feeds: map[string]feed{}}
 	for _, source := range p.Sources() {
 		if !source.Internal {
 			r.inputs = append(r.inputs, source.Name)
@@ -59,11 +60,11 @@ func New(serving *deploy.Manifest, pending *deploy.Rebuild, p *plan.Physical, id
 		}
 	}
 	for _, o := range r.own.Operators {
-		topics, stores := r.own.Upstream(o.Name)
+		topics, stores := r.own.TopicsAndStoresBefore(o.Name)
 		if o.Role == prop.Repartition {
 			r.feeds[plan.RepartitionTopic(app, o.Topic)] = feed{topics, stores}
 		} else if o.Store != "" && o.Time != prop.Timeless {
-			i := slices.IndexFunc(r.own.Stores, func(s deploy.ManifestStore) bool { return s.Name == o.Store })
+			i := slices.IndexFunc(r.own.Stores, func(s manifest.Store) bool { return s.Name == o.Store })
 			r.timed = append(r.timed, &r.own.Stores[i])
 			r.feeds[o.Store] = feed{topics, stores}
 		}
@@ -82,10 +83,10 @@ func (r *Rebuild) MergesInputs() bool { return len(r.own.MergedInputs) > 0 }
 
 // ServingTopics returns the topics that a snapshot of the serving program must include. places lists the repartition
 // topics among them.
-func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
-	isDropped := func(p deploy.Place) bool { return slices.Contains(r.own.Dropped, p.Operator) } // a dropped topic needn't drain
+func (r *Rebuild) ServingTopics() (topics []string, places []manifest.WaitingPlace) {
+	isDropped := func(p manifest.WaitingPlace) bool { return slices.Contains(r.own.Dropped, p.Operator) } // a dropped topic needn't drain
 	places = slices.DeleteFunc(r.serving.RepartitionPlaces(), isDropped)
-	topics = slices.Concat(r.inputs, deploy.TopicsOf(places))
+	topics = slices.Concat(r.inputs, manifest.TopicsOf(places))
 	for _, pin := range r.pending.Closing {
 		topics = append(topics, pin.Serving.Sources...)
 	}
@@ -98,9 +99,9 @@ func (r *Rebuild) ServingTopics() (topics []string, places []deploy.Place) {
 
 // InternalTopics returns the topics that a snapshot of the rebuild must include. places lists the repartition topics among
 // them, which must also be inspected for unread records.
-func (r *Rebuild) InternalTopics() (topics []string, places []deploy.Place) {
+func (r *Rebuild) InternalTopics() (topics []string, places []manifest.WaitingPlace) {
 	places = r.own.RepartitionPlaces()
-	return slices.Concat(r.inputs, deploy.TopicsOf(places)), places
+	return slices.Concat(r.inputs, manifest.TopicsOf(places)), places
 }
 
 // Stages groups the topics that the rebuild reads by their distance from its inputs, which form the first stage. A topic
@@ -160,7 +161,7 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed pl
 		}
 	}
 	all, repartitions := r.InternalTopics()
-	for _, topic := range deploy.TopicsOf(repartitions) {
+	for _, topic := range manifest.TopicsOf(repartitions) {
 		if p.hasEnded(r.feeds[topic]) {
 			cut.Ends[topic] = rebuilt.Ends(topic)
 		}
@@ -278,7 +279,7 @@ func (p *Position) EachAwaited(visit func(topic string, partition int32, served 
 		}
 	}
 	_, repartitions := p.ServingTopics()
-	for _, topic := range deploy.TopicsOf(repartitions) {
+	for _, topic := range manifest.TopicsOf(repartitions) {
 		for i, served := range p.served.Topics[topic] {
 			if served.HasRecords() {
 				visit(topic, int32(i), served)
@@ -324,7 +325,7 @@ func (p *Position) hasEnded(f feed) bool {
 	return p.Cut.Drained
 }
 
-func (p *Position) isFinished(s *deploy.ManifestStore) bool {
+func (p *Position) isFinished(s *manifest.Store) bool {
 	finished := checkpoint.Step{Finished: checkpoint.SetOf([]string{s.Name})}
 	return !slices.ContainsFunc(p.feeds[s.Name].topics, func(topic string) bool {
 		return slices.Contains(s.Sources, topic) && !p.hasConfirmed(topic, finished)
@@ -381,7 +382,7 @@ func (p *Position) latestTurns() plan.Turns {
 
 // bounds returns, for each partition, how far a rebuilt store may close its windows. finishes is set once the store
 // has received all of its records, so that its event time can advance to the cut.
-func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds {
+func (p *Position) bounds(s *manifest.Store, finishes bool) []plan.Bounds {
 	pin := p.pending.Closing[s.Operator]
 	was := pin.Serving
 	common := plan.Bounds{Pinned: was != nil, Finish: finishes}
@@ -406,7 +407,7 @@ func (p *Position) bounds(s *deploy.ManifestStore, finishes bool) []plan.Bounds 
 	return bounds
 }
 
-func (p *Position) tasksOf(s *deploy.ManifestStore) (tasks int) {
+func (p *Position) tasksOf(s *manifest.Store) (tasks int) {
 	for _, topic := range s.Sources {
 		tasks = max(tasks, len(p.rebuilt.Topics[topic]))
 	}

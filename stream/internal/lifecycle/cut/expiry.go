@@ -7,7 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // ErrMidExpiry is wrapped by the error of [Position.CheckSeamless] if the serving program has stopped before it had
@@ -40,7 +40,7 @@ func expiryOf(task checkpoint.Task, store string) expiry {
 }
 
 // servedExpiry returns the serving program's position in each partition of a table, or nil if the table isn't pinned.
-func (p *Position) servedExpiry(s *deploy.ManifestStore) (partitions []expiry) {
+func (p *Position) servedExpiry(s *manifest.Store) (partitions []expiry) {
 	pin, isPinned := p.pending.Expiring[s.Operator]
 	if !isPinned {
 		return nil
@@ -64,7 +64,7 @@ func (e expiry) pin(b plan.Bounds) plan.Bounds {
 }
 
 // checkExpiry returns an error if adopting the rebuild would lose or repeat the expiry of one of a table's rows.
-func (p *Position) checkExpiry(s *deploy.ManifestStore) error {
+func (p *Position) checkExpiry(s *manifest.Store) error {
 	pin := p.pending.Expiring[s.Operator]
 	if !pin.MustMatch {
 		return nil

@@ -9,12 +9,13 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Chooser chooses the offsets at which the serving program must stop. See "Choosing the cut" in the package comment.
 // It is immutable.
 type Chooser struct {
-	serving *deploy.Manifest
+	serving *manifest.Manifest
 	pending *deploy.Rebuild
 	plan    *plan.Physical
 	// groups lists the serving program's inputs that the rebuild merges by event time.
@@ -22,7 +23,7 @@ type Chooser struct {
 }
 
 // NewChooser returns the Chooser for a deploy of program. It returns nil if any cut will do, as it does without a rebuild.
-func NewChooser(serving *deploy.Manifest, pending *deploy.Rebuild, program *plan.Physical) *Chooser {
+func NewChooser(serving *manifest.Manifest, pending *deploy.Rebuild, program *plan.Physical) *Chooser {
 	if pending == nil {
 		return nil
 	}

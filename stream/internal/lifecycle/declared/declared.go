@@ -15,13 +15,13 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/tool/decode"
 	"github.com/leatlog/leat/internal/tool/inspect"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Plans holds the stored plans of a cluster's apps.
-type Plans []*deploy.Manifest
+type Plans []*manifest.Manifest
 
 // Read reads the plans among some topics. It leaves out those that this user or this release can't read. After any other error,
 // it still returns the remaining plans.

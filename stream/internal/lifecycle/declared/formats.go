@@ -7,11 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/tool/decode"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // operationOn returns Read for an app's inputs, and Write for its other topics.
-func operationOn(m *deploy.Manifest, topic string) kmsg.ACLOperation {
+func operationOn(m *manifest.Manifest, topic string) kmsg.ACLOperation {
 	if m.Input(topic) != nil {
 		return kmsg.ACLOperationRead
 	}
@@ -19,7 +19,7 @@ func operationOn(m *deploy.Manifest, topic string) kmsg.ACLOperation {
 }
 
 // FormatsIn returns the formats that one app declares for a topic, which may be a changelog. They are zero for other apps' topics.
-func FormatsIn(m *deploy.Manifest, topic string) decode.Formats {
+func FormatsIn(m *manifest.Manifest, topic string) decode.Formats {
 	for _, s := range slices.Concat(m.Stores, m.RetiredStores) {
 		if s.Changelog == topic && topic != "" {
 			return changelogFormats(s)
@@ -33,7 +33,7 @@ func FormatsIn(m *deploy.Manifest, topic string) decode.Formats {
 	return decode.Formats{}
 }
 
-func changelogFormats(s deploy.ManifestStore) decode.Formats {
+func changelogFormats(s manifest.Store) decode.Formats {
 	f := decode.Formats{Key: s.Key, Value: "row(" + s.Value + ")"}
 	switch {
 	case s.Kind == "versioned":

@@ -4,13 +4,13 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/tool/decode"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 func TestFormatsIn(t *testing.T) {
-	m := &deploy.Manifest{
-		Topics: []deploy.ManifestTopic{{Topic: "out", Key: "string", Value: "int64"}},
-		Stores: []deploy.ManifestStore{
+	m := &manifest.Manifest{
+		Topics: []manifest.Topic{{Topic: "out", Key: "string", Value: "int64"}},
+		Stores: []manifest.Store{
 			{Changelog: "w", Kind: "window", Key: "int64", Value: "int64"},
 			{Changelog: "v", Kind: "versioned", Key: "string", Value: "json(main.T)"},
 			{Kind: "key-value", Key: "string", Value: "string"},

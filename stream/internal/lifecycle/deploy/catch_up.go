@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file lets the previous program return without an edit.
@@ -83,19 +84,19 @@ func decideStores(change *Change, history *History) (best *comparison) {
 
 // incompleteMigrations returns the stores' operators whose migration would lack records that the app had processed, along with
 // the operators that feed them or must agree with them.
-func (c *Change) incompleteMigrations() (operators []*ManifestOperator) {
-	for _, o := range c.new.storeOperators() {
-		if c.old.lacksAcceptedRecords(o.Store) && c.migrates(c.definitions(o)) {
-			operators = append(operators, c.new.walk(namesOf(c.new.beginTogether(o)), c.new.feeders)...)
+func (c *Change) incompleteMigrations() (operators []*manifest.Operator) {
+	for _, o := range c.new.StoreOperators() {
+		if storeLacksAcceptedRecords(c.old, o.Store) && c.migrates(c.definitions(o)) {
+			operators = append(operators, c.new.Walk(manifest.NamesOf(beginTogether(c.new, o)), c.new.Feeders)...)
 		}
 	}
 	return operators
 }
 
 // derivedFromCatchUps returns the operators whose stores must agree with one that catches up.
-func (c *comparison) derivedFromCatchUps() (derived []*ManifestOperator) {
+func (c *comparison) derivedFromCatchUps() (derived []*manifest.Operator) {
 	for _, o := range c.storesWith(CatchUp) {
-		derived = append(derived, c.new.beginTogether(o)[1:]...)
+		derived = append(derived, beginTogether(c.new, o)[1:]...)
 	}
 	return derived
 }
@@ -106,20 +107,20 @@ func (c *comparison) derivedTablesAgree() bool {
 		return false
 	}
 	return !slices.ContainsFunc(c.fillsFromCopies(), func(b plan.Backfill) bool {
-		return b.Unreached != nil || find(c.new.Stores, b.Store).isVersioned()
+		return b.Unreached != nil || c.new.Store(b.Store).IsVersioned()
 	})
 }
 
 // fillsFromCopies returns [Seeds.Fills].
 func (c *comparison) fillsFromCopies() []plan.Backfill {
 	refilled := c.storesWith(Refill)
-	fills := c.new.firstBackfills(func(o *ManifestOperator) bool { return slices.Contains(refilled, o) })
+	fills := firstBackfills(c.new, func(o *manifest.Operator) bool { return slices.Contains(refilled, o) })
 	return slices.DeleteFunc(fills, func(b plan.Backfill) bool { return c.decisions[b.Store].Action != CatchUp })
 }
 
 // mayRefill reports whether an operator's store may be refilled from tables that catch up.
-func (c *comparison) mayRefill(o *ManifestOperator) bool {
-	return c.mode == catchUpAndRefill && c.new.canBeFilled(o)
+func (c *comparison) mayRefill(o *manifest.Operator) bool {
+	return c.mode == catchUpAndRefill && c.new.CanBeFilled(o)
 }
 
 // shortfall ranks a comparison's decisions, from best to worst.
@@ -132,13 +133,13 @@ const (
 )
 
 func (c *comparison) shortfall() (worst shortfall) {
-	for _, o := range c.new.storeOperators() {
+	for _, o := range c.new.StoreOperators() {
 		switch d := c.decisions[o.Store]; {
 		case d.Action == Refuse:
 			return refusesStore
 		case d.Action == StartEmpty && d.obstacle.why != "":
 			worst = lacksHistory
-		case d.Action == Migrate && c.old.lacksAcceptedRecords(o.Store):
+		case d.Action == Migrate && storeLacksAcceptedRecords(c.old, o.Store):
 			worst = lacksHistory
 		}
 	}
@@ -151,10 +152,10 @@ func (c *comparison) decideCatchUps() {
 	if c.mode < catchUpIncomplete || c.history == nil {
 		return
 	}
-	candidates := slices.DeleteFunc(c.new.storeOperators(), func(o *ManifestOperator) bool {
+	candidates := slices.DeleteFunc(c.new.StoreOperators(), func(o *manifest.Operator) bool {
 		awaitsRefill := c.mayRefill(o) && o.CopyOf == "" // a copy catches up with its table, because lookups may need it
 		startsAfresh := c.mode == catchUpIncomplete && !slices.Contains(c.incompleteMigrations(), o)
-		return awaitsRefill || startsAfresh || o.onlyHolds() || c.old.storeOfPrevious(o.Store) == nil || c.hasSnapshot(o.Store)
+		return awaitsRefill || startsAfresh || o.OnlyHolds() || storeOfPrevious(c.old, o.Store) == nil || c.hasSnapshot(o.Store)
 	})
 	for i := 0; i < len(candidates); {
 		found := c.obstacleToCatchUp(candidates[i], candidates)
@@ -172,13 +173,13 @@ func (c *comparison) decideCatchUps() {
 }
 
 // obstacleToCatchUp returns the first reason why an operator's store can't catch up along with the other candidates.
-func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*ManifestOperator) obstacle {
+func (c *comparison) obstacleToCatchUp(o *manifest.Operator, candidates []*manifest.Operator) obstacle {
 	var found []obstacle
-	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
-	replayed := c.new.upstream(o)
+	feeders := c.new.Walk([]string{o.Name}, c.new.Feeders)
+	replayed := c.new.Upstream(o)
 	filled := slices.Concat(candidates, c.reloadedTables(replayed))
 	for _, from := range replayed {
-		found = append(found, c.new.checkReplayable(from))
+		found = append(found, checkReplayable(c.new, from))
 		if from.Role == prop.Source {
 			found = append(found, c.checkRereadable(from.Topic), c.checkNewInput(from, filled, replayed), c.checkRescaled(from.Topic, replayed))
 		}
@@ -189,26 +190,26 @@ func (c *comparison) obstacleToCatchUp(o *ManifestOperator, candidates []*Manife
 	for _, from := range feeders {
 		found = append(found, c.checkExpiry(from, candidates))
 	}
-	for _, partner := range c.new.beginTogether(o) {
+	for _, partner := range beginTogether(c.new, o) {
 		if !slices.Contains(candidates, partner) && !c.mayRefill(partner) {
 			found = append(found, because("it must agree with store %q", partner.Store))
 		}
 	}
-	for _, topic := range c.new.inputsFeeding(o) {
+	for _, topic := range c.new.InputsFeeding(o) {
 		found = append(found, c.checkInputSince(o, topic))
 	}
 	found = append(found, c.checkRetiredRows(o), c.checkAdoptable(o), c.checkFinalResults(o, candidates))
 	if first := cmp.Or(found...); first.why != "" {
 		return first
 	}
-	return c.checkCurrentRows(namesOf(candidates[:slices.Index(candidates, o)+1]))
+	return c.checkCurrentRows(manifest.NamesOf(candidates[:slices.Index(candidates, o)+1]))
 }
 
 // checkUpstreamStore checks another store that a candidate depends on. If the candidate receives its results, isFeeder is set,
 // and the store must have a snapshot. A store that is only needed for lookups is computed from the retained input.
-func (c *comparison) checkUpstreamStore(o *ManifestOperator, isFeeder bool, candidates []*ManifestOperator) obstacle {
-	hasSnapshot := func(from *ManifestOperator) bool { return c.hasSnapshot(from.Store) }
-	upstream := c.new.upstream(o)
+func (c *comparison) checkUpstreamStore(o *manifest.Operator, isFeeder bool, candidates []*manifest.Operator) obstacle {
+	hasSnapshot := func(from *manifest.Operator) bool { return c.hasSnapshot(from.Store) }
+	upstream := c.new.Upstream(o)
 	switch {
 	case overlaps(upstream, candidates):
 	case isFeeder && c.hasOtherUnmatched(o):
@@ -216,28 +217,28 @@ func (c *comparison) checkUpstreamStore(o *ManifestOperator, isFeeder bool, cand
 	case isFeeder && hasSnapshot(o) && c.whyOutdated(o) == "":
 		return c.checkRetiredRows(o)
 	case !isFeeder && !slices.ContainsFunc(upstream, hasSnapshot):
-		return c.new.checkNoGap(o, c.history.Losses)
+		return checkNoGap(c.new, o, c.history.Losses)
 	}
 	return because("it needs the past results of store %q", o.Store)
 }
 
-func (d *Description) checkNoGap(o *ManifestOperator, losses map[string]Loss) obstacle {
-	gap := findFunc(d.Gaps(losses), func(gap Gap) bool { return gap.Operator == o.Name })
+func checkNoGap(m *manifest.Manifest, o *manifest.Operator, losses map[string]Loss) obstacle {
+	gap := findFunc(Gaps(m, losses), func(gap Gap) bool { return gap.Operator == o.Name })
 	return obstacle{why: cmp.Or(gap, &Gap{}).Why}
 }
 
 // checkRetiredRows checks that an operator's retired store and its index hold the results of exactly the input before the
 // previous program's bookmarks.
-func (c *Change) checkRetiredRows(o *ManifestOperator) obstacle {
+func (c *Change) checkRetiredRows(o *manifest.Operator) obstacle {
 	if slices.Contains(c.old.Previous.Unfinished, o.Store) {
 		return because("records were still on their way to store %q when it was retired", o.Store)
 	}
 	for _, s := range c.new.Stores {
-		was := c.old.storeOfPrevious(s.Name)
+		was := storeOfPrevious(c.old, s.Name)
 		if s.Operator == o.Name && (was == nil || was.Partitions != s.Partitions) {
 			return because("store %q has been pruned or rescaled", s.Name)
 		}
-		if s.Operator == o.Name && was.hasTags() {
+		if s.Operator == o.Name && hasTags(was) {
 			return because("Leat 0.1 hadn't completed the migration of store %q", s.Name)
 		}
 	}
@@ -245,9 +246,9 @@ func (c *Change) checkRetiredRows(o *ManifestOperator) obstacle {
 }
 
 // checkInputSince checks that a topic still has all records that an operator's retired store has missed.
-func (c *comparison) checkInputSince(o *ManifestOperator, topic string) obstacle {
+func (c *comparison) checkInputSince(o *manifest.Operator, topic string) obstacle {
 	bookmarks := c.old.Previous.Inputs[topic]
-	isRescaled := len(bookmarks) != int(c.new.partitionsOf(topic))
+	isRescaled := len(bookmarks) != int(c.new.PartitionsOf(topic))
 	isTruncated := false
 	var offsets []int64
 	for partition, b := range bookmarks {
@@ -258,39 +259,39 @@ func (c *comparison) checkInputSince(o *ManifestOperator, topic string) obstacle
 	switch {
 	case isRescaled:
 		return because("topic %s has been rescaled", topic)
-	case !c.old.entryOfPrevious(o.Store).reads(topic, c.new.inputID(topic)), c.history.Commits.isBehind(topic, offsets):
+	case !entryOfPrevious(c.old, o.Store).Reads(topic, c.new.InputID(topic)), c.history.Commits.isBehind(topic, offsets):
 		return because("topic %s has been recreated or rewound", topic)
 	case isTruncated && c.history.Losses[topic].Beginning, slices.Contains(c.history.LostTombstones, topic):
 		return because("topic %s may have lost records that arrived after the deploy", topic)
 	}
-	return c.new.checkNoGap(o, map[string]Loss{topic: {Compacted: c.history.Losses[topic].Compacted}})
+	return checkNoGap(c.new, o, map[string]Loss{topic: {Compacted: c.history.Losses[topic].Compacted}})
 }
 
 // entryOfPrevious returns the entry of the retired store that the previous program used under a name. The store must exist.
-func (m *Manifest) entryOfPrevious(store string) Entry {
-	return m.entry(storePlace(m.storeOfPrevious(store).Name))
+func entryOfPrevious(m *manifest.Manifest, store string) manifest.Entry {
+	return m.Entry(manifest.StorePlace(storeOfPrevious(m, store).Name))
 }
 
 // isStoreOfPrevious reports whether the returning program finds a store that the app has kept all along.
-func (c *comparison) isStoreOfPrevious(was *ManifestStore) bool {
+func (c *comparison) isStoreOfPrevious(was *manifest.Store) bool {
 	return c.mode.returns() && (c.old.Previous.Changelogs[was.Name] == was.Changelog || c.hasSnapshot(was.Name))
 }
 
 // mayStartAgain reports whether a version that was rolled back may start one of its own stores empty, as it did the first time.
 // If that version has crashed with records in flight, the store can't catch up.
-func (c *Change) mayStartAgain(o *ManifestOperator) bool {
-	return c.ranBefore() && c.old.Previous.WasUndone && c.old.entry(storePlace(o.Store)).hasMissedInput()
+func (c *Change) mayStartAgain(o *manifest.Operator) bool {
+	return c.ranBefore() && c.old.Previous.WasUndone && lacksRecords(c.old.Entry(manifest.StorePlace(o.Store)))
 }
 
 // setsAside reports whether a rollback may remove one of the running program's stores, sinks or repartitions without declaring
 // it as dropped. It may, unless records can wait there on their way to a store or an output that remains.
-func (c *comparison) setsAside(p Place) bool {
+func (c *comparison) setsAside(p manifest.WaitingPlace) bool {
 	if !c.mode.returns() {
 		return false
 	}
 	holdsNothing := p.Store != nil && p.Store.Holds == prop.HoldsNothing
-	remains := func(o *ManifestOperator) bool { return c.old.place(o) != "" && c.new.hasPlace(c.old.place(o)) }
-	return holdsNothing || !slices.ContainsFunc(c.old.withStores(c.old.passageOf(p).downstream()), remains)
+	remains := func(o *manifest.Operator) bool { return c.old.PlaceOf(o) != "" && c.new.HasPlace(c.old.PlaceOf(o)) }
+	return holdsNothing || !slices.ContainsFunc(c.old.WithStores(passageOf(c.old, p).downstream()), remains)
 }
 
 // Seeds describes the rows with which a rebuild's stores begin. The zero value means that all of them begin empty.
@@ -308,14 +309,14 @@ type Seeds struct {
 }
 
 // seeds returns the seeds for a rebuild that runs the given operators.
-func (c *comparison) seeds(replayed []*ManifestOperator) Seeds {
+func (c *comparison) seeds(replayed []*manifest.Operator) Seeds {
 	seeds := Seeds{Began: map[string]int64{}, Included: map[string][]checkpoint.Bookmark{}}
 	for _, s := range c.new.Stores {
-		o := find(c.new.Operators, s.Operator)
+		o := c.new.Operator(s.Operator)
 		if o == nil || !c.isSeeded(o) {
 			continue
 		}
-		retired := c.old.storeOfPrevious(s.Name).spec()
+		retired := specOf(storeOfPrevious(c.old, s.Name))
 		retired.Name = s.Name + ".retired"
 		b := plan.Backfill{Generation: plan.FirstGeneration, Store: o.Store, Previous: retired, CopiesTo: s.Name}
 		if c.leavesSnapshot(s.Name) { // the copy that the app will adopt has taken the store's name
@@ -323,20 +324,20 @@ func (c *comparison) seeds(replayed []*ManifestOperator) Seeds {
 			b.CopiesTo = b.Store + strings.TrimPrefix(s.Name, o.Store) // an index keeps its suffix
 		}
 		seeds.Copies = append(seeds.Copies, b)
-		if began := c.old.entryOfPrevious(o.Store).MissedUntil; c.new.hasWindows(&s) && began != plan.NoTime {
+		if began := entryOfPrevious(c.old, o.Store).MissedUntil; hasWindows(c.new, &s) && began != plan.NoTime {
 			seeds.Began[s.Name] = began
 		}
-		for _, topic := range c.new.inputsFeeding(o) {
+		for _, topic := range c.new.InputsFeeding(o) {
 			seeds.Included[topic] = c.old.Previous.Inputs[topic]
 		}
 	}
 	seeds.Fills = c.fillsFromCopies()
 	refilled := c.storesWith(Refill) // these need rows, but no earlier input
-	beginEmpty := slices.DeleteFunc(slices.Clone(replayed), func(o *ManifestOperator) bool {
-		return c.new.place(o) == "" || c.isSeeded(o) || slices.Contains(refilled, o)
+	beginEmpty := slices.DeleteFunc(slices.Clone(replayed), func(o *manifest.Operator) bool {
+		return c.new.PlaceOf(o) == "" || c.isSeeded(o) || slices.Contains(refilled, o)
 	})
-	readInFull := sourceTopics(c.new.walk(namesOf(beginEmpty), c.new.dependencies))
-	for _, topic := range sourceTopics(replayed) {
+	readInFull := manifest.SourceTopics(c.new.Walk(manifest.NamesOf(beginEmpty), c.new.Dependencies))
+	for _, topic := range manifest.SourceTopics(replayed) {
 		if seeds.Included[topic] != nil && !slices.Contains(readInFull, topic) {
 			seeds.Resumed = append(seeds.Resumed, topic)
 		}
@@ -358,7 +359,7 @@ func (s Seeds) Start(topic string, partition int32) (checkpoint.Bookmark, bool) 
 }
 
 // AddTo makes a rebuild's tasks copy the retired rows before they read input, and skip the records that those rows include.
-// d must come from the rebuild's own [Manifest.Deployment].
+// d must come from the rebuild's own [Deployment].
 func (s Seeds) AddTo(d *plan.Deployment) {
 	for _, b := range s.Copies {
 		d.Generation = max(d.Generation, b.Generation)
@@ -378,28 +379,28 @@ func (s Seeds) AddTo(d *plan.Deployment) {
 
 // findLostInCatchUp describes the records that a store lacks after catching up, given the rebuild's failures. The store
 // includes the records that only the newer version has dropped, so a later rebuild must not drop them either.
-func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Finding {
-	inputs := c.new.inputsFeeding(o)
+func (c *comparison) findLostInCatchUp(o *manifest.Operator, failed manifest.Failures) *manifest.Finding {
+	inputs := c.new.InputsFeeding(o)
 	if readsEarlierRecords := lacks(c.rebuild.Seeds.Resumed, inputs); readsEarlierRecords {
-		since := c.old.Previous.timeIn(inputs...)
-		failed = failed.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last >= since })
+		since := stoppedAt(c.old.Previous, inputs...)
+		failed = failed.Where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last >= since })
 	}
 	previous := c.old.Previous
-	known := c.new.failuresBefore(o, c.history.Commits)
-	f := &Finding{Failed: Failures{}, MissedUntil: plan.NoTime, Lost: failed.beyond(known), Skipped: failed.total()}
-	f.Failed.add(previous.Failed[o.Store])
-	f.Failed.add(failed)
-	redrives := c.new.redrivesInto(o)
-	f.MissedRedrives = len(redrives) > 0 && !previous.Redriven.isCurrent(c.history.Commits, redrives...)
+	known := failuresBefore(c.new, o, c.history.Commits)
+	f := &manifest.Finding{Failed: manifest.Failures{}, MissedUntil: plan.NoTime, Lost: failed.Beyond(known), Skipped: failed.Total()}
+	f.Failed.Add(previous.Failed[o.Store])
+	f.Failed.Add(failed)
+	redrives := redrivesInto(c.new, o)
+	f.MissedRedrives = len(redrives) > 0 && !standsAtCut(previous.Redriven, c.history.Commits, redrives...)
 
 	// The other version has certainly accepted a skipped record if it had no failure at that time, or fewer failures in total.
-	failedSinceDeploy := known.total() - previous.FailureCounts[o.Store]
+	failedSinceDeploy := known.Total() - previous.FailureCounts[o.Store]
 	f.SkippedAccepted = f.Skipped > 0 && (f.Lost > 0 || f.Skipped > failedSinceDeploy)
 
 	// The retired rows still lack what an earlier rollback has skipped. So do the other version's, if it has migrated those rows.
-	if retired := c.old.entryOfPrevious(o.Store); retired.Verified != nil {
+	if retired := entryOfPrevious(c.old, o.Store); retired.Verified != nil {
 		f.Skipped += retired.Verified.Skipped
-		if wasMigrated := c.old.entry(storePlace(o.Store)).Generation == retired.Generation; !wasMigrated {
+		if wasMigrated := c.old.Entry(manifest.StorePlace(o.Store)).Generation == retired.Generation; !wasMigrated {
 			f.SkippedAccepted = f.SkippedAccepted || retired.Verified.SkippedAccepted
 			f.MissedRedrives = f.MissedRedrives || retired.Verified.MissedRedrives
 		}
@@ -407,36 +408,36 @@ func (c *comparison) findLostInCatchUp(o *ManifestOperator, failed Failures) *Fi
 	return f
 }
 
-// lacksAcceptedRecords reports whether a store lacks records that a replaced version of the app had processed.
-func (m *Manifest) lacksAcceptedRecords(store string) bool {
-	f := m.entry(storePlace(store)).Verified
-	return f != nil && f.lacksAcceptedRecords()
+// storeLacksAcceptedRecords reports whether a store lacks records that a replaced version of the app had processed.
+func storeLacksAcceptedRecords(m *manifest.Manifest, store string) bool {
+	f := m.Entry(manifest.StorePlace(store)).Verified
+	return f != nil && lacksAcceptedRecords(f)
 }
 
 // includesRetiredRecords reports whether a rollback has recomputed a store from all records that its retired rows include. Other
 // failures are no reason to refuse, because the previous program would have dropped those records if it had kept running.
-func (c *comparison) includesRetiredRecords(o *ManifestOperator, failed Failures) bool {
-	if !c.mode.returns() || c.old.storeOfPrevious(o.Store) == nil {
+func (c *comparison) includesRetiredRecords(o *manifest.Operator, failed manifest.Failures) bool {
+	if !c.mode.returns() || storeOfPrevious(c.old, o.Store) == nil {
 		return false
 	}
-	since := c.old.Previous.timeIn(c.new.inputsFeeding(o)...)
-	earlier := failed.where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last < since })
-	return earlier.beyond(c.old.Previous.Failed[o.Store]) == 0
+	since := stoppedAt(c.old.Previous, c.new.InputsFeeding(o)...)
+	earlier := failed.Where(func(_ string, span checkpoint.FailureSpan) bool { return span.Last < since })
+	return earlier.Beyond(c.old.Previous.Failed[o.Store]) == 0
 }
 
 // caughtUp explains the decision CatchUp.
-func (c *comparison) caughtUp(d *Decision, o *ManifestOperator) {
+func (c *comparison) caughtUp(d *Decision, o *manifest.Operator) {
 	var records int64
 	var caveats []string
-	for _, topic := range c.new.inputsOf(o) {
+	for _, topic := range c.new.InputsOf(o) {
 		records += c.recordsToRead(topic)
-		if slices.Contains(c.rebuild.LoadFirst, topic) && !slices.Contains(c.new.inputsFeeding(o), topic) {
+		if slices.Contains(c.rebuild.LoadFirst, topic) && !slices.Contains(c.new.InputsFeeding(o), topic) {
 			caveats = append(caveats, "the records since then join the current rows of topic "+topic+", and so miss any row that has been deleted")
 		}
 	}
 	d.Why = fmt.Sprintf("continues from the rows that it had when this version last ran; reads %d records", records)
 	d.Why = clauses(d.Why, clauses(caveats...), c.effects(o))
-	c.addForStore(Rebuilt, find(c.new.Stores, o.Store), d.Why, "")
+	c.addForStore(Rebuilt, c.new.Store(o.Store), d.Why, "")
 }
 
 func (c *comparison) recordsToRead(topic string) (records int64) {

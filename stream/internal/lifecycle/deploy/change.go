@@ -1,5 +1,7 @@
 package deploy
 
+import "github.com/leatlog/leat/stream/internal/manifest"
+
 // Change is one deploy: the step from the manifest that an app has recorded to a program's manifest. It lives only until that
 // step is recorded, and nothing in it is stored.
 //
@@ -11,7 +13,7 @@ type Change struct {
 	// RestoredTo is a restored cluster's ID if this is the app's first start there, and otherwise "".
 	RestoredTo string
 
-	old, new *Manifest
+	old, new *manifest.Manifest
 	// replacements has the stores that get a new changelog. isMigrated has those whose rows are converted or copied.
 	replacements map[string]*replacement
 	isMigrated   map[string]bool
@@ -30,12 +32,12 @@ type replacement struct {
 }
 
 // NewChange returns a change that keeps all stores which both manifests have.
-func NewChange(old, program *Manifest) *Change {
+func NewChange(old, program *manifest.Manifest) *Change {
 	return &Change{old: old, new: program, replacements: map[string]*replacement{}, isMigrated: map[string]bool{}}
 }
 
-// From returns the same change for a stand-in, such as [Manifest.FirstPredecessor], if the app has no recorded manifest.
-func (c Change) From(old *Manifest) *Change {
+// From returns the same change for a stand-in, such as [manifest.Manifest.FirstPredecessor], if the app has no recorded manifest.
+func (c Change) From(old *manifest.Manifest) *Change {
 	c.old = old
 	return &c
 }
@@ -63,5 +65,5 @@ func (c *Change) leavesSnapshot(store string) bool {
 
 // ReplacedChangelogs returns the new changelog topics of the stores that are replaced.
 func (c *Change) ReplacedChangelogs() []string {
-	return ChangelogsWhere(c.new.Stores, func(s *ManifestStore) bool { return c.isReplaced(s.Name) })
+	return manifest.ChangelogsWhere(c.new.Stores, func(s *manifest.Store) bool { return c.isReplaced(s.Name) })
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Choice is one way to resolve a refusal.
@@ -197,21 +198,21 @@ func (d Difference) format(beforeAdvice, separator string) string {
 }
 
 // apply makes an edit in a program's manifest, as far as a manifest can express it.
-func (e Edit) apply(m draft, running *Manifest) {
-	o := cmp.Or(find(m.Operators, e.Operator+groupedRowsSuffix), find(m.Operators, e.Operator))
+func (e Edit) apply(m, running *manifest.Manifest) {
+	o := cmp.Or(m.Operator(e.Operator+groupedRowsSuffix), m.Operator(e.Operator))
 	switch e.Kind {
 	case AddDropped:
 		m.Dropped = append(slices.Clip(m.Dropped), e.Operator)
 	case RemoveHistory:
 		o.WithHistory = false
 	case SetVersion:
-		m.setVersion(o, e.Version, plan.Exactly)
+		setVersion(m, o, e.Version, plan.Exactly)
 	case AddFromRetained:
-		m.setVersion(o, e.Version, plan.FromRetained)
+		setVersion(m, o, e.Version, plan.FromRetained)
 	case AddFromNow:
-		m.setVersion(o, e.Version, plan.FromNow)
+		setVersion(m, o, e.Version, plan.FromNow)
 	case AddMigration:
-		m.addMigration(o, e.Version, running)
+		addMigration(m, o, e.Version, running)
 	}
 }
 
@@ -221,19 +222,19 @@ func (e Edit) showsInManifest() bool {
 }
 
 // setVersion declares a version on an operator. If the operator compiles to several, only one of them carries the version.
-func (d draft) setVersion(o *ManifestOperator, version int, past plan.Past) {
-	for _, part := range d.partsOf(o) {
+func setVersion(m *manifest.Manifest, o *manifest.Operator, version int, past plan.Past) {
+	for _, part := range partsOf(m, o) {
 		if part.Version > 1 {
 			o = part
 		}
 	}
 	o.Version = version
 	o.VersionPast = past
-	d.noteVersions()
+	m.NoteVersions()
 }
 
 // addMigration declares a migration from the deployed types, in an operator's store and wherever else it encodes those types.
-func (d draft) addMigration(o *ManifestOperator, version int, running *Manifest) {
+func addMigration(m *manifest.Manifest, o *manifest.Operator, version int, running *manifest.Manifest) {
 	migrated := func(was, now []plan.StoredType, isUniform bool) []plan.StoredType {
 		now = slices.Clone(now)
 		for i, t := range now {
@@ -246,20 +247,20 @@ func (d draft) addMigration(o *ManifestOperator, version int, running *Manifest)
 		}
 		return now
 	}
-	for _, part := range d.storeOperators() {
+	for _, part := range m.StoreOperators() {
 		isCopy := part.CopyOf != "" && part.CopyOf == o.Store
-		if was := running.anyStore(part.Store); was != nil && (part == o || isCopy) {
-			now := find(d.Stores, part.Store)
+		if was := running.AnyStore(part.Store); was != nil && (part == o || isCopy) {
+			now := m.Store(part.Store)
 			now.Types = migrated(was.Types, now.Types, !now.Permanent)
 		}
 	}
-	for i, t := range d.Repartitions {
-		was := running.anyRepartition(t.Topic)
+	for i, t := range m.Repartitions {
+		was := running.AnyRepartition(t.Topic)
 		if was != nil && t.Operator == strings.TrimSuffix(o.Name, groupedRowsSuffix) {
-			d.Repartitions[i].Types = migrated(was.Types, t.Types, false)
-		} else if was != nil && was.Combined && t.mergingStore() == o.Store {
+			m.Repartitions[i].Types = migrated(was.Types, t.Types, false)
+		} else if was != nil && was.Combined && mergingStore(&t) == o.Store {
 			partials := was.Types[len(was.Types)-1:]
-			d.Repartitions[i].Types = migrated(partials, t.Types, true)
+			m.Repartitions[i].Types = migrated(partials, t.Types, true)
 		}
 	}
 }

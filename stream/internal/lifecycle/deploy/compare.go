@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Class rates how a difference between two plans affects the app's existing state and topics.
@@ -79,15 +80,15 @@ type Difference struct {
 	// isRoutine hides the difference unless it causes a refusal.
 	isRoutine bool
 	// hashedInput is the result of [Difference.NeedsKafkaHash].
-	hashedInput *ManifestTopic
+	hashedInput *manifest.Topic
 	// leftovers lists the places whose records cause the incompatibility, see [Difference.Leftovers].
-	leftovers []Place
+	leftovers []manifest.WaitingPlace
 }
 
 // Compare returns the differences between the deployed plan and the new one. Stores come first, then repartition
 // topics and other topics, each sorted by name. Partition counts are compared only if both manifests have
 // them.
-func Compare(old, new *Manifest) []Difference {
+func Compare(old, new *manifest.Manifest) []Difference {
 	return NewComparison(old, new, nil).Differences
 }
 
@@ -135,7 +136,7 @@ type comparison struct {
 	mode    returnMode
 	// decisions is keyed by store name. republished lists the outputs that the rebuild writes.
 	decisions   map[string]*Decision
-	republished []*ManifestOperator
+	republished []*manifest.Operator
 	outputs     []Decision
 	// collections has the outdated outputs whose results no store has.
 	collections []collection
@@ -152,7 +153,7 @@ type differenceList struct{ found []Difference }
 
 // add adds a difference, and returns it. topic is the internal topic that it concerns, or "".
 func (c *differenceList) add(class Class, operator, topic, what, do string) *Difference {
-	c.found = append(c.found, Difference{Class: class, Operator: operator, What: what, Do: do, Topics: TopicsOf([]Place{{Topic: topic}})})
+	c.found = append(c.found, Difference{Class: class, Operator: operator, What: what, Do: do, Topics: manifest.TopicsOf([]manifest.WaitingPlace{{Topic: topic}})})
 	return &c.found[len(c.found)-1]
 }
 
@@ -176,15 +177,15 @@ func (c *differenceList) changed(class Class, operator, topic, what string, was,
 
 func (c *comparison) repartitions() {
 	for _, now := range c.new.Repartitions {
-		was := c.old.anyRepartition(now.Topic)
+		was := c.old.AnyRepartition(now.Topic)
 		if was == nil {
-			c.add(New, now.Operator, now.Topic, now.internalName()+" is new", "").isRoutine = true
+			c.add(New, now.Operator, now.Topic, internalName(now)+" is new", "").isRoutine = true
 			continue
 		}
-		name := now.internalName()
+		name := internalName(now)
 		c.changed(Safe, now.Operator, now.Topic, name+": the operator's name", was.Operator, now.Operator, "")
 		typeComparison{differenceList: &c.differenceList, operator: now.Operator, topic: now.Topic, prefix: name + ": ", drains: true, takesNewFields: true, dropsFields: c.mode.returns()}.
-			compare(was.contents(&now), contents{now.Key, now.Value, now.Types})
+			compare(topicContents(was, &now), contents{now.Key, now.Value, now.Types})
 		switch d := c.partitions(name, now.Topic, was, &now); {
 		case d == nil:
 		case now.Role == "sink": // there is no state downstream, but a key's new records could overtake those waiting in its old partition
@@ -197,7 +198,7 @@ func (c *comparison) repartitions() {
 		}
 	}
 	for _, was := range c.old.Repartitions {
-		now := find(c.new.Repartitions, was.Topic)
+		now := c.new.Repartition(was.Topic)
 		if was.Location != "" && (now == nil || now.Location != was.Location) {
 			c.add(Warning, was.Operator, "", fmt.Sprintf("it no longer writes to %s, and the results there aren't copied", was.Location),
 				"a process that is killed leaves unfinished files there. A sink that moves finishes them, if it can still access the location. "+
@@ -209,21 +210,21 @@ func (c *comparison) repartitions() {
 				rename = "keep its previous name"
 			}
 			d := c.add(Orphaned, was.Operator, was.Topic,
-				was.internalName()+" is not used any more",
+				internalName(was)+" is not used any more",
 				"if the operator was renamed, "+rename+"; otherwise "+c.pruneAdvice(was.Topic))
 			d.isRoutine = was.Role != "sink"
-			d.Dropped = slices.Contains(c.new.Dropped, was.Operator) || c.setsAside(Place{Topic: was.Topic})
+			d.Dropped = slices.Contains(c.new.Dropped, was.Operator) || c.setsAside(manifest.WaitingPlace{Topic: was.Topic})
 		}
 	}
 }
 
 // internalName returns a description such as "repartition topic shop-by-city-repartition".
-func (t ManifestTopic) internalName() string {
+func internalName(t manifest.Topic) string {
 	return cmp.Or(t.Role, "repartition") + " topic " + t.Topic
 }
 
 // partitions adds and returns a difference if a topic's partition count is known to have changed.
-func (c *comparison) partitions(name, internal string, was, now *ManifestTopic) *Difference {
+func (c *comparison) partitions(name, internal string, was, now *manifest.Topic) *Difference {
 	if was.Partitions == 0 || now.Partitions == 0 || was.Partitions == now.Partitions {
 		return nil
 	}
@@ -234,7 +235,7 @@ func (c *comparison) partitions(name, internal string, was, now *ManifestTopic) 
 func (c *comparison) topics() {
 	verb := map[string]string{"source": "read", "sink": "written"}
 	for _, now := range c.new.Topics {
-		if was := c.old.topic(now); was != nil {
+		if was := c.old.SameTopic(now); was != nil {
 			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its keys", was.Key, now.Key, "")
 			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its values", was.Value, now.Value, "")
 			c.partitions("topic "+now.Topic, "", was, &now)
@@ -247,7 +248,7 @@ func (c *comparison) topics() {
 		}
 	}
 	for _, was := range c.old.Topics {
-		if c.new.topic(was) == nil {
+		if c.new.SameTopic(was) == nil {
 			c.add(Safe, was.Operator, "", fmt.Sprintf("topic %s is no longer %s", was.Topic, verb[was.Role]), "")
 		}
 	}
@@ -256,7 +257,7 @@ func (c *comparison) topics() {
 // statelessOperators names one changed operator if nothing else differs, so that the two programs don't look equal.
 func (c *comparison) statelessOperators() {
 	for _, o := range slices.Concat(c.new.Operators, c.old.Operators) {
-		was, now := find(c.old.Operators, o.Name), find(c.new.Operators, o.Name)
+		was, now := c.old.Operator(o.Name), c.new.Operator(o.Name)
 		isSame := was != nil && now != nil && was.KindLabel == now.KindLabel
 		if !isSame && len(c.found) == 0 {
 			c.add(Safe, o.Name, "", "only operators without durable state have changed", "").isRoutine = true

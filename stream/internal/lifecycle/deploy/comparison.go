@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Comparison compares the plan of a program with the one that its app ran last.
@@ -35,10 +36,10 @@ type Comparison struct {
 	// Missing lists the commands that create the missing topics for the program's outputs and global tables.
 	Missing []string `json:"missing,omitempty"`
 	// Running is the deployed manifest. It is nil if the app hasn't run yet or has no durable state.
-	Running *Manifest `json:"running"`
+	Running *manifest.Manifest `json:"running"`
 	// Program is the new manifest, with the changelogs that its stores will use. It doesn't list retired stores and
 	// topics yet.
-	Program *Manifest `json:"program"`
+	Program *manifest.Manifest `json:"program"`
 	// Change leads from Running to Program.
 	Change *Change `json:"-"`
 
@@ -48,11 +49,11 @@ type Comparison struct {
 
 // NewComparison compares a program's manifest with the deployed one, which may be nil. If history is nil, a deploy
 // that needs a rebuild is refused.
-func NewComparison(running, program *Manifest, history *History) *Comparison {
-	program = program.withChangelogsOf(running)
+func NewComparison(running, program *manifest.Manifest, history *History) *Comparison {
+	program = withChangelogsOf(program, running)
 	result := &Comparison{App: program.App, Class: Safe, Differences: []Difference{}, Running: running, Program: program}
 	result.Change = NewChange(running, program)
-	result.Amend(program.UnreadableFeeds())
+	result.Amend(UnreadableFeeds(program))
 	if running == nil {
 		return result
 	}
@@ -130,53 +131,6 @@ func (c *Comparison) String() string {
 	}
 	if c.Class == Incompatible {
 		b.WriteString("incompatible: the program refuses to start\n")
-	}
-	return b.String()
-}
-
-// String returns the manifest as text.
-func (m *Manifest) String() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "app %q\n", m.App)
-	line := func(what, name, detail string, partitions int32) {
-		if partitions > 0 {
-			detail += fmt.Sprintf("; %d partitions", partitions)
-		}
-		fmt.Fprintf(&b, "  %-18s %s: %s\n", what, name, detail)
-	}
-	formats := func(key, value string) string {
-		if key == "" && value == "" {
-			return "any format"
-		}
-		return key + " -> " + value
-	}
-	for _, t := range m.Topics {
-		line(t.Role, t.Topic, formats(t.Key, t.Value), t.Partitions)
-	}
-	topics := func(what string, list []ManifestTopic) {
-		for _, t := range list {
-			line(what, t.Topic, formats(t.Key, t.Value)+"; operator "+t.Operator, t.Partitions)
-		}
-	}
-	stores := func(what string, list []ManifestStore) {
-		for _, s := range list {
-			detail := fmt.Sprintf("%s, %s; %s %s", s.Kind, formats(s.Key, s.Value), s.KindLabel, s.Operator)
-			if s.Windows != nil {
-				detail += "; " + s.Windows.String()
-			}
-			line(what, s.Name, detail+"; "+cmp.Or(s.Changelog, "none"), s.Partitions)
-		}
-	}
-	topics("repartition", m.Repartitions)
-	topics("retired topic", m.RetiredRepartitions)
-	stores("store", m.Stores)
-	stores("retired store", m.RetiredStores)
-	for _, e := range m.Entities {
-		var types []string
-		for _, t := range e.Types {
-			types = append(types, t.String())
-		}
-		line("entity", e.Name, strings.Join(types, ", "), 0)
 	}
 	return b.String()
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -16,7 +17,7 @@ import (
 func TestWhichCompactedTablesAreLoadedFirst(t *testing.T) {
 	first := func(a, _ string) string { return a }
 	for shape, want := range map[string]bool{"plain": true, "merged": false, "enriched": false, "expiring": false} {
-		manifest := func(version topology.VersionOption) *deploy.Manifest {
+		manifest := func(version topology.VersionOption) *manifest.Manifest {
 			top := topology.New()
 			from := func(name string) *topology.Stream[string, string] {
 				return top.From(topology.NewTopic(name, serde.String, serde.String))
@@ -36,7 +37,7 @@ func TestWhichCompactedTablesAreLoadedFirst(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return deploy.NewManifest(plan.Open(built), "app", map[string]int32{"in": 1, "rows": 1, "other": 1})
+			return manifest.New(plan.Open(built), "app", map[string]int32{"in": 1, "rows": 1, "other": 1})
 		}
 		history := &deploy.History{Commits: committedAt(10), Losses: map[string]deploy.Loss{"rows": {Compacted: true}}}
 		got := deploy.NewComparison(manifest(topology.Version(1)), manifest(topology.Version(2).FromRetained()), history)

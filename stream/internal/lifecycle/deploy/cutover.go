@@ -1,21 +1,21 @@
 package deploy
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file records the switch to rebuilt stores, and the corrections that their outputs still need.
 
 // awaitsFirstCommit reports whether the app has adopted rebuilt stores, but no task has committed since.
-func (l *Ledger) awaitsFirstCommit(commits Commits) bool {
+func awaitsFirstCommit(m *manifest.Manifest, commits Commits) bool {
 	var generation int64
-	for _, e := range l.Entries {
-		if _, isStore := e.store(); isStore && e.Rebuilt != NotRebuilt {
+	for _, e := range m.Entries {
+		if _, isStore := e.Store(); isStore && e.Rebuilt != manifest.NotRebuilt {
 			generation = max(generation, e.Generation)
 		}
 	}
@@ -29,74 +29,44 @@ func (l *Ledger) awaitsFirstCommit(commits Commits) bool {
 	return generation > 0
 }
 
-// Correction records that an output may hold outdated rows from a table or a stream. Each task sends the corrected rows
-// after the cutover; see pending.go.
-type Correction struct {
-	Generation int64  `json:"generation"`
-	Store      string `json:"store"`
-	// Output identifies the output, in the form "topic NAME".
-	Output string `json:"output"`
-	// Previous names the retired store that produced the output's current rows. Only rows that differ from that store are
-	// sent. If Previous is "", all rows are sent.
-	Previous string `json:"previous,omitempty"`
-	// FormerKeys is set if the output may also hold keys that Previous has deleted, see [plan.FormerKeys]. Previous can
-	// then be Store itself.
-	FormerKeys bool `json:"former_keys,omitempty"`
-	// [plan.Resend] documents these two fields.
-	Refilters       bool `json:"refilters,omitempty"`
-	NeedsAllWindows bool `json:"needs_all_windows,omitempty"`
-	// IsFirst is set if closed windows go to an output that the app has never written.
-	IsFirst bool `json:"is_first,omitempty"`
-	// AwaitsInput is set if a reset or a restore needs the correction. Generation is then 0 until the app's next start, and all
-	// corrections of that generation get [plan.Backfill.AwaitsInput]. See rewound_outputs.go.
-	AwaitsInput bool `json:"awaits_input,omitempty"`
-	// IsCollected is set if no table has the rows. Store and Previous then name the retired store in which a rebuild has collected them.
-	IsCollected bool `json:"is_collected,omitempty"`
-}
-
-// formerKeysSuffix ends the name of the local store for [Correction.FormerKeys].
+// formerKeysSuffix ends the name of the local store for [manifest.Correction.FormerKeys].
 const formerKeysSuffix = ".former-keys"
 
 // isPending reports whether some task has yet to commit the correction.
-func (c Correction) isPending(m *Manifest, commits Commits) bool {
-	s := find(m.Stores, c.Store)
+func isPending(c manifest.Correction, m *manifest.Manifest, commits Commits) bool {
+	s := m.Store(c.Store)
 	if c.IsCollected {
-		s = find(m.RetiredStores, c.Store)
+		s = m.RetiredStore(c.Store)
 	}
-	return c.isUnassigned() || (s != nil && m.backfilledIn(s, commits) < c.Generation)
-}
-
-// partitionsOf returns the partition count of a topic that the app reads, or 0 if the topic has been deleted.
-func (d *Description) partitionsOf(topic string) int32 {
-	return cmp.Or(find(slices.Concat(d.Topics, d.Repartitions), topic), &ManifestTopic{}).Partitions
+	return c.IsUnassigned() || (s != nil && backfilledIn(m, s, commits) < c.Generation)
 }
 
 // IsCuttingOver reports whether the app has adopted a rebuild, but hasn't caught up with it or corrected all outputs yet.
-func (m *Manifest) IsCuttingOver(commits Commits) bool {
-	isPending := func(c Correction) bool { return !c.AwaitsInput && c.isPending(m, commits) }
-	hasEarlierRecords := func(t ManifestTopic) bool { return len(t.stillInFlight(commits)) > 0 }
+func IsCuttingOver(m *manifest.Manifest, commits Commits) bool {
+	isPending := func(c manifest.Correction) bool { return !c.AwaitsInput && isPending(c, m, commits) }
+	hasEarlierRecords := func(t manifest.Topic) bool { return len(stillInFlight(&t, commits)) > 0 }
 	isBehind := slices.ContainsFunc(m.Repartitions, hasEarlierRecords)
-	return isBehind || m.awaitsFirstCommit(commits) || slices.ContainsFunc(m.Corrections, isPending)
+	return isBehind || awaitsFirstCommit(m, commits) || slices.ContainsFunc(m.Corrections, isPending)
 }
 
 // CorrectsWith reports whether a correction still needs a retired changelog.
-func (m *Manifest) CorrectsWith(changelog string, commits Commits) bool {
-	return slices.ContainsFunc(m.Corrections, func(c Correction) bool {
-		previous := m.anyStore(c.Previous)
-		return previous != nil && previous.Changelog == changelog && (c.isPending(m, commits) || m.IsCuttingOver(commits))
+func CorrectsWith(m *manifest.Manifest, changelog string, commits Commits) bool {
+	return slices.ContainsFunc(m.Corrections, func(c manifest.Correction) bool {
+		previous := m.AnyStore(c.Previous)
+		return previous != nil && previous.Changelog == changelog && (isPending(c, m, commits) || IsCuttingOver(m, commits))
 	})
 }
 
 // continueCorrections sets Corrections, and reports whether this deploy has added any.
 func (s *Succession) continueCorrections() (needsGeneration bool) {
 	for _, c := range s.old.Corrections {
-		if previous := s.old.anyStore(c.Previous); previous != nil {
+		if previous := s.old.AnyStore(c.Previous); previous != nil {
 			c.Previous = s.nameAfterDeploy(previous) // the name changes if the new program uses it again
 		}
 		if c.AwaitsInput { // see continueRewind
 			continue
 		}
-		if c.isPending(s.old, s.commits) && (!c.IsCollected || s.canSend(c)) {
+		if isPending(c, s.old, s.commits) && (!c.IsCollected || s.canSend(c)) {
 			s.new.Corrections = append(s.new.Corrections, c)
 		}
 	}
@@ -120,19 +90,19 @@ type Outcome struct {
 	// LatestTurns says how far the rebuild's tasks have advanced in their ordered sources, by the app's topic names.
 	LatestTurns plan.Turns
 	// Findings come from [Rebuild.Verify].
-	Findings map[string]*Finding
+	Findings map[string]*manifest.Finding
 }
 
 // Adopt records the outcome of the deploy's rebuild.
 func (s *Succession) Adopt(rebuilt Outcome) {
 	for topic, offsets := range rebuilt.Preloaded {
-		s.new.Preloads = merged(s.new.Preloads, map[string]Preload{topic: {s.new.inputID(topic), offsets}})
+		s.new.Preloads = merged(s.new.Preloads, map[string]manifest.Preload{topic: {s.new.InputID(topic), offsets}})
 	}
 	s.adoptTurns(rebuilt.LatestTurns)
 	s.adoptFindings(rebuilt.Findings)
 	for i, e := range s.new.Entries {
-		if rebuilt.CoversAll && e.Rebuilt == SomeRecords && e.Generation > s.old.Generation {
-			s.new.Entries[i].Rebuilt = AllRecords
+		if rebuilt.CoversAll && e.Rebuilt == manifest.SomeRecords && e.Generation > s.old.Generation {
+			s.new.Entries[i].Rebuilt = manifest.AllRecords
 		}
 	}
 }
@@ -177,42 +147,42 @@ func (s *Succession) translateTurn(turn plan.Turn) plan.Turn {
 }
 
 // retiredName returns the name under which this deploy retires an earlier program's store.
-func (d *Description) retiredName(was *ManifestStore) string {
-	if now := find(d.Stores, was.Name); now != nil {
+func retiredName(m *manifest.Manifest, was *manifest.Store) string {
+	if now := m.Store(was.Name); now != nil {
 		return fmt.Sprintf("%s.before-%s", now.Name, now.Rebuild)
 	}
 	return was.Name
 }
 
-// backfill returns the backfill that carries out a correction, or false if the store or the output is gone.
-func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
+// correctionBackfill returns the backfill that carries out a correction, or false if the store or the output is gone.
+func correctionBackfill(c manifest.Correction, m *manifest.Manifest) (plan.Backfill, bool) {
 	if c.IsCollected {
-		return c.collectedBackfill(m)
+		return collectedBackfill(c, m)
 	}
-	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: c.Output, AwaitsInput: m.awaitsInput(c.Generation), Receivers: map[string]bool{}}
-	s := find(m.Stores, c.Store)
-	if s == nil || c.isUnassigned() {
+	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: c.Output, AwaitsInput: awaitsInput(m, c.Generation), Receivers: map[string]bool{}}
+	s := m.Store(c.Store)
+	if s == nil || c.IsUnassigned() {
 		return b, false
 	}
-	if previous := m.anyStore(c.Previous); previous != nil {
-		b.Previous = previous.spec()
+	if previous := m.AnyStore(c.Previous); previous != nil {
+		b.Previous = specOf(previous)
 		b.PreviousWindows = previous.Windows
 		if c.FormerKeys {
 			b.Previous.Name += formerKeysSuffix
 			b.Previous.ValueFormat = plan.FormerKeys
 		}
 	}
-	for _, sink := range m.correctedFrom(find(m.Operators, s.Operator)) {
-		if m.place(sink) == c.Output {
+	for _, sink := range correctedFrom(m, m.Operator(s.Operator)) {
+		if m.PlaceOf(sink) == c.Output {
 			if sink.Output.WindowsOf == s.Name {
-				b.Resend = c.resend(m, b.ID())
+				b.Resend = resendFor(c, m, b.ID())
 			}
-			replacesUpdates := b.Resend != nil || (c.FormerKeys && m.holdsOnlyRowsOf(sink, m.tablesOfKeyed(sink)))
+			replacesUpdates := b.Resend != nil || (c.FormerKeys && holdsOnlyRowsOf(m, sink, tablesOfKeyed(m, sink)))
 			if c.AwaitsInput && replacesUpdates {
 				b.Withheld = append(b.Withheld, sink.Name)
 			}
-			for _, o := range m.pathTo(sink) {
-				if !m.usesStore(o) {
+			for _, o := range pathTo(m, sink) {
+				if !usesStore(m, o) {
 					b.Receivers[o.Name] = true
 				}
 			}
@@ -221,8 +191,8 @@ func (c Correction) backfill(m *Manifest) (plan.Backfill, bool) {
 	return b, len(b.Receivers) > 0
 }
 
-// spec returns what a task needs to restore a retired store.
-func (s *ManifestStore) spec() *state.Spec {
+// specOf returns what a task needs to restore a retired store.
+func specOf(s *manifest.Store) *state.Spec {
 	spec := &state.Spec{Name: s.Name, Topic: s.Changelog, WindowSize: duration(s.WindowSizeMS), Retention: duration(s.RetentionMS)}
 	for _, kind := range []state.Kind{state.Window, state.Session, state.Versioned} {
 		if kind.String() == s.Kind {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
-	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Action is what a deploy does with a store.
@@ -59,8 +59,8 @@ func (d Decision) isRefusedBy(other Difference) bool {
 // together with an outdated one. So each pass below handles the outdated stores that still have the action Keep.
 func (c *comparison) decide() {
 	c.decisions = map[string]*Decision{}
-	var outdated []*ManifestOperator
-	for _, o := range c.new.storeOperators() {
+	var outdated []*manifest.Operator
+	for _, o := range c.new.StoreOperators() {
 		why := c.whyOutdated(o)
 		c.decisions[o.Store] = &Decision{Action: Keep, Store: o.Store, Why: why}
 		if why != "" {
@@ -71,7 +71,7 @@ func (c *comparison) decide() {
 	// Apply FromNow options first. They affect the later passes, because a store that starts empty prevents rebuilding
 	// the stores that depend on it.
 	for _, o := range outdated {
-		if partners := c.new.beginTogether(o); c.startsFromNow(o) && c.areReplaceable(partners) {
+		if partners := beginTogether(c.new, o); c.startsFromNow(o) && c.areReplaceable(partners) {
 			c.assign(StartEmpty, partners)
 		}
 	}
@@ -85,7 +85,7 @@ func (c *comparison) decide() {
 	}
 	for _, o := range outdated {
 		// A rollback often follows a crash, and only a refill can take over the records on their way to a kept table.
-		prefersRefill := c.mode.returns() && c.decisions[o.Store].Action == Replay && c.new.canBeFilled(o)
+		prefersRefill := c.mode.returns() && c.decisions[o.Store].Action == Replay && c.new.CanBeFilled(o)
 		if prefersRefill || (c.decisions[o.Store].Action == Keep && c.needsReplay(o)) {
 			c.tryRefill(o)
 		}
@@ -104,45 +104,34 @@ func (c *comparison) decide() {
 	}
 	c.refuseEmptiedTotals()
 	for store, d := range c.decisions {
-		was := c.old.anyStore(store)
-		now := find(c.new.Stores, store)
+		was := c.old.AnyStore(store)
+		now := c.new.Store(store)
 		if d.Action == Keep && (c.migrates(was, now) || c.rewrites(was, now)) {
 			d.Action = Migrate
 		}
 	}
 }
 
-// storeOperators returns the operators that have a store. Indexes aren't listed separately, because they share their
-// main store's fate.
-func (d *Description) storeOperators() (operators []*ManifestOperator) {
-	for _, s := range d.Stores {
-		if o := find(d.Operators, s.Operator); o != nil && o.Store == s.Name {
-			operators = append(operators, o)
-		}
-	}
-	return operators
-}
-
 // whyOutdated explains why an operator's store can't simply be kept, or returns "" if it can.
-func (c *comparison) whyOutdated(o *ManifestOperator) string {
-	now := find(c.new.Stores, o.Store)
-	was := c.old.anyStore(o.Store)
+func (c *comparison) whyOutdated(o *manifest.Operator) string {
+	now := c.new.Store(o.Store)
+	was := c.old.AnyStore(o.Store)
 	if was == nil {
 		return "new"
 	}
 	if change, found := c.redefinition(was, now); found {
 		return change.What
 	}
-	retired := c.old.retired(storePlace(o.Store))
+	retired := c.old.Retired(manifest.StorePlace(o.Store))
 	heldRecords := retired != nil && retired.Held
 	switch {
 	case heldRecords && now.IsReplaceable():
 		return "re-added"
-	case o.onlyHolds(): // waiting records are never recomputed
+	case o.OnlyHolds(): // waiting records are never recomputed
 		return ""
-	case !now.IsReplaceable() && slices.Equal(was.ownVersions(), now.ownVersions()): // changes upstream don't affect a store that can't be replaced
+	case !now.IsReplaceable() && slices.Equal(ownVersions(was), ownVersions(now)): // changes upstream don't affect a store that can't be replaced
 		return ""
-	case find(c.old.Stores, o.Store) == nil:
+	case c.old.Store(o.Store) == nil:
 		return "re-added"
 	case c.hasNewVersion(was, now):
 		return "version changed"
@@ -150,33 +139,30 @@ func (c *comparison) whyOutdated(o *ManifestOperator) string {
 	return c.whyMixed(o)
 }
 
-// IsReplaceable reports whether a deploy may give the store a new changelog.
-func (s *ManifestStore) IsReplaceable() bool { return s.Changelog != "" && !s.Permanent }
-
 // areReplaceable reports whether the stores of some operators are all either new or replaceable.
-func (c *Change) areReplaceable(operators []*ManifestOperator) bool {
-	return !slices.ContainsFunc(operators, func(o *ManifestOperator) bool {
-		was := c.old.anyStore(o.Store)
-		return was != nil && (was.Permanent || !find(c.new.Stores, o.Store).IsReplaceable())
+func (c *Change) areReplaceable(operators []*manifest.Operator) bool {
+	return !slices.ContainsFunc(operators, func(o *manifest.Operator) bool {
+		was := c.old.AnyStore(o.Store)
+		return was != nil && (was.Permanent || !c.new.Store(o.Store).IsReplaceable())
 	})
 }
 
 // needsReplay reports whether an outdated store would be wrong if it simply started empty.
-func (c *comparison) needsReplay(o *ManifestOperator) bool {
+func (c *comparison) needsReplay(o *manifest.Operator) bool {
 	switch {
-	case o.onlyHolds():
+	case o.OnlyHolds():
 		return false
-	case slices.ContainsFunc(c.new.beginTogether(o), c.existed), c.leadsToSwitchedOutput(o):
+	case slices.ContainsFunc(beginTogether(c.new, o), c.existed), c.leadsToSwitchedOutput(o):
 		return true
 	}
-	return c.hasMissedInput(o) && !c.new.canBeFilled(o)
+	return c.hasMissedInput(o) && !c.new.CanBeFilled(o)
 }
 
-func (c *Change) existed(o *ManifestOperator) bool { return c.old.anyStore(o.Store) != nil }
+func (c *Change) existed(o *manifest.Operator) bool { return c.old.AnyStore(o.Store) != nil }
 
 // hasMissedInput reports whether the app has already read from a topic that feeds an operator.
-func (c *comparison) hasMissedInput(o *ManifestOperator) bool {
-	return slices.ContainsFunc(c.new.inputsFeeding(o), c.hasRead)
+func (c *comparison) hasMissedInput(o *manifest.Operator) bool {
+	return slices.ContainsFunc(c.new.InputsFeeding(o), c.hasRead)
 }
 
 func (c *comparison) hasRead(topic string) bool {
@@ -200,22 +186,9 @@ func (c *comparison) resumesMidway(topic string) bool {
 	})
 }
 
-// canBeFilled reports whether an operator's store can be computed from other tables' current rows, without rereading
-// the input. A total over windows can't, because it includes windows that have expired.
-func (d *Description) canBeFilled(o *ManifestOperator) bool {
-	tables := d.derivedFrom(o)
-	forgetsRows := func(from *ManifestOperator) bool {
-		return from.Past == prop.InWindows || (from.Emits == prop.Changes && !d.canBeFilled(from))
-	}
-	isDerived := o.CopyOf != "" || len(tables) > 0
-	return isDerived && !slices.ContainsFunc(tables, forgetsRows) && !find(d.Stores, o.Store).isVersioned()
-}
-
-func (s *ManifestStore) isVersioned() bool { return s.Kind == state.Versioned.String() }
-
 // tryReplay marks an operator's store and all related stores for rebuilding, or returns the obstacle that prevents
 // this.
-func (c *comparison) tryReplay(o *ManifestOperator) obstacle {
+func (c *comparison) tryReplay(o *manifest.Operator) obstacle {
 	together := c.rebuiltWith(o)
 	found := c.obstacleFor(together)
 	if found.why == "" {
@@ -226,7 +199,7 @@ func (c *comparison) tryReplay(o *ManifestOperator) obstacle {
 
 // assign sets the action for the operators' stores. If a decision has no reason yet, its reason becomes that the
 // store follows one of the others.
-func (c *comparison) assign(action Action, operators []*ManifestOperator) {
+func (c *comparison) assign(action Action, operators []*manifest.Operator) {
 	for _, o := range operators {
 		if d := c.decisions[o.Store]; d != nil {
 			d.Action = action
@@ -236,15 +209,15 @@ func (c *comparison) assign(action Action, operators []*ManifestOperator) {
 }
 
 // firstBefore returns the first of some operators that is upstream of o, or else the very first.
-func (c *Change) firstBefore(o *ManifestOperator, operators []*ManifestOperator) *ManifestOperator {
-	upstream := c.new.upstream(o)[1:]
-	return operators[max(0, slices.IndexFunc(operators, func(from *ManifestOperator) bool { return slices.Contains(upstream, from) }))]
+func (c *Change) firstBefore(o *manifest.Operator, operators []*manifest.Operator) *manifest.Operator {
+	upstream := c.new.Upstream(o)[1:]
+	return operators[max(0, slices.IndexFunc(operators, func(from *manifest.Operator) bool { return slices.Contains(upstream, from) }))]
 }
 
 // decideWithoutReplay handles an outdated store that won't be rebuilt. It starts empty if nothing is lost that way.
-func (c *comparison) decideWithoutReplay(o *ManifestOperator) {
+func (c *comparison) decideWithoutReplay(o *manifest.Operator) {
 	d := c.decisions[o.Store]
-	partners := c.new.beginTogether(o)
+	partners := beginTogether(c.new, o)
 	switch {
 	case !slices.ContainsFunc(partners, c.hasMissedRecords):
 		d.Why += "; it has missed no records"
@@ -256,51 +229,51 @@ func (c *comparison) decideWithoutReplay(o *ManifestOperator) {
 }
 
 // hasMissedRecords reports whether an outdated store may lack the effects of some records. It returns false only for
-// a store that was removed and then re-added unchanged, with none of its input processed in between. See [Ledger].
-func (c *comparison) hasMissedRecords(o *ManifestOperator) bool {
-	was := find(c.old.RetiredStores, o.Store)
-	e := c.old.retired(storePlace(o.Store))
+// a store that was removed and then re-added unchanged, with none of its input processed in between. See [manifest.Ledger].
+func (c *comparison) hasMissedRecords(o *manifest.Operator) bool {
+	was := c.old.RetiredStore(o.Store)
+	e := c.old.Retired(manifest.StorePlace(o.Store))
 	if was == nil || e == nil || !c.hasMissedNothing(o) {
 		return true
 	}
-	now := find(c.new.Stores, o.Store)
+	now := c.new.Store(o.Store)
 	_, isRedefined := c.redefinition(was, now)
-	isOtherInput := func(topic string) bool { return !e.reads(topic, c.new.inputID(topic)) }
-	return isRedefined || c.hasNewVersion(was, now) || c.whyMixed(o) != "" || slices.ContainsFunc(c.new.inputsFeeding(o), isOtherInput)
+	isOtherInput := func(topic string) bool { return !e.Reads(topic, c.new.InputID(topic)) }
+	return isRedefined || c.hasNewVersion(was, now) || c.whyMixed(o) != "" || slices.ContainsFunc(c.new.InputsFeeding(o), isOtherInput)
 }
 
 // hasSomethingToLose reports whether starting an operator's store empty would lose state or give wrong results.
-func (c *comparison) hasSomethingToLose(o *ManifestOperator) bool {
-	now := find(c.new.Stores, o.Store)
-	if find(c.old.Stores, o.Store) == nil {
-		needsWholePast := entityinfo.IsStatesFormat(now.Value) || (o.CopyOf != "" && find(c.old.Stores, o.CopyOf) != nil && now.isVersioned())
+func (c *comparison) hasSomethingToLose(o *manifest.Operator) bool {
+	now := c.new.Store(o.Store)
+	if c.old.Store(o.Store) == nil {
+		needsWholePast := entityinfo.IsStatesFormat(now.Value) || (o.CopyOf != "" && c.old.Store(o.CopyOf) != nil && now.IsVersioned())
 		// A store that a rollback re-adds is treated as new, unless an output still holds its earlier rows.
-		hasRowsInOutput := c.existed(o) && !c.new.canBeFilled(o) && o.Past != prop.InWindows &&
-			slices.ContainsFunc(c.new.outputsOf(o).tables, func(sink *ManifestOperator) bool {
-				return c.old.hasPlace(c.new.place(sink)) || c.old.retired(c.new.place(sink)) != nil
+		hasRowsInOutput := c.existed(o) && !c.new.CanBeFilled(o) && o.Past != prop.InWindows &&
+			slices.ContainsFunc(c.new.OutputsOf(o).Tables, func(sink *manifest.Operator) bool {
+				return c.old.HasPlace(c.new.PlaceOf(sink)) || c.old.Retired(c.new.PlaceOf(sink)) != nil
 			})
 		losesRows := hasRowsInOutput && !c.mayStartAgain(o)
 		return losesRows || (needsWholePast && c.hasMissedInput(o))
 	}
 	// While a table is refilled, its rows disappear and come back. That is acceptable only if nothing sees it except the
 	// tables that are refilled along with it.
-	partners := c.new.beginTogether(o)
-	wouldNotice := func(later *ManifestOperator) bool {
-		place := c.new.place(later)
-		return place != "" && c.old.hasPlace(place) && !slices.Contains(partners, later)
+	partners := beginTogether(c.new, o)
+	wouldNotice := func(later *manifest.Operator) bool {
+		place := c.new.PlaceOf(later)
+		return place != "" && c.old.HasPlace(place) && !slices.Contains(partners, later)
 	}
-	isRefilledUnseen := c.new.canBeFilled(o) && !slices.ContainsFunc(c.new.behind(o.Name), wouldNotice)
-	return !o.onlyHolds() && !isRefilledUnseen
+	isRefilledUnseen := c.new.CanBeFilled(o) && !slices.ContainsFunc(c.new.Behind(o.Name), wouldNotice)
+	return !o.OnlyHolds() && !isRefilledUnseen
 }
 
 // addedHistoryOutputs returns the outputs with topology.WithHistory that an earlier program lacks.
-func (c *Change) addedHistoryOutputs() []*ManifestOperator {
-	return c.new.where(func(o *ManifestOperator) bool { return o.WithHistory && !c.existedBefore(o) })
+func (c *Change) addedHistoryOutputs() []*manifest.Operator {
+	return c.new.Where(func(o *manifest.Operator) bool { return o.WithHistory && !c.existedBefore(o) })
 }
 
 // decideHistory adds a new WithHistory output to the rebuild, so that it receives the results of past input. If those
 // results can't be recomputed, it refuses the deploy.
-func (c *comparison) decideHistory(output *ManifestOperator) {
+func (c *comparison) decideHistory(output *manifest.Operator) {
 	if !c.hasMissedInput(output) {
 		return
 	}
@@ -314,4 +287,11 @@ func (c *comparison) decideHistory(output *ManifestOperator) {
 	}
 	c.republished = append(c.republished, output)
 	c.add(Rebuilt, output.Name, "", fmt.Sprintf("topic %s first receives the results of all retained input", output.Topic), "")
+}
+
+// hasMissedNothing reports whether the deploy brings back an operator's store or output, and the app hasn't processed any of
+// its input since it was retired.
+func (c *comparison) hasMissedNothing(o *manifest.Operator) bool {
+	endedAtCut := c.old.Entry(c.new.PlaceOf(o)).End == manifest.AtLastCut
+	return endedAtCut && c.history != nil && standsAtCut(c.old.LastCut, c.history.Commits, c.new.TopicsBefore(o)...)
 }

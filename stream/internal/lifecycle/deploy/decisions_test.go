@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/serde"
@@ -54,7 +55,7 @@ func (r release) output() topology.Topic[string, string] {
 }
 
 // historyOf describes an app that has read all inputs until 10:30, and whose store "n" has closed its windows until 10:00.
-func historyOf(m *deploy.Manifest) *deploy.History {
+func historyOf(m *manifest.Manifest) *deploy.History {
 	const minute = 60_000
 	h := &deploy.History{
 		Commits: deploy.Commits{},
@@ -87,11 +88,11 @@ type decisionCase struct {
 	// keepsVersion is set if the deploy doesn't raise release.version until it is advised to.
 	keepsVersion bool
 	// past adds the traces of earlier deploys to the running program's manifest.
-	past func(*deploy.Manifest)
+	past func(*manifest.Manifest)
 }
 
 func (c decisionCase) compare(t *testing.T, next release) *deploy.Comparison {
-	manifest := func(r release) *deploy.Manifest {
+	describe := func(r release) *manifest.Manifest {
 		r.Topology = topology.New()
 		c.program(r)
 		p := planOf(t, r.Topology)
@@ -101,9 +102,9 @@ func (c decisionCase) compare(t *testing.T, next release) *deploy.Comparison {
 			partitions[topic] = 1
 		}
 		partitions["wide"] = 2
-		return deploy.NewManifest(p, "app", partitions)
+		return manifest.New(p, "app", partitions)
 	}
-	running := manifest(release{version: topology.Version(1)})
+	running := describe(release{version: topology.Version(1)})
 	if c.past != nil {
 		c.past(running)
 	}
@@ -111,12 +112,12 @@ func (c decisionCase) compare(t *testing.T, next release) *deploy.Comparison {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stored, err := deploy.DecodeManifest(encoded)
-	if err != nil || stored.Structure() != running.Structure() {
+	stored, err := manifest.Decode(encoded)
+	if err != nil || deploy.Structure(stored) != deploy.Structure(running) {
 		t.Fatalf("the manifest doesn't survive its encoding: %v", err)
 	}
 	next.isNext = true
-	compared, err := deploy.Advised(manifest(next), func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+	compared, err := deploy.Advised(describe(next), func(edited *manifest.Manifest) (*deploy.Comparison, error) {
 		return deploy.NewComparison(stored, edited, historyOf(running)), nil
 	})
 	if err != nil {
@@ -274,8 +275,8 @@ var obstacles = map[string]decisionCase{
 		r.read(changed(r, "in", "other")).GroupByKey().Count("n", advised[topology.TableOption](r, r.version, topology.Migrate(2, keepCount)))
 	}},
 	"a removed topic": {want: "rebuild n", why: "without the removed topic gone", program: func(r release) { r.count(r.read("in")) },
-		past: func(m *deploy.Manifest) {
-			m.Entries = []deploy.Entry{{Place: "store n", MissedUntil: plan.NoTime, Inputs: []deploy.Input{{Topic: "gone", IsFormer: true}}}}
+		past: func(m *manifest.Manifest) {
+			m.Entries = []manifest.Entry{{Place: "store n", MissedUntil: plan.NoTime, Inputs: []manifest.Input{{Topic: "gone", IsFormer: true}}}}
 		}},
 	"DropEmpty is added": {want: "refill groups, refill n, keep rows", program: func(r release) {
 		groups := r.read("truncated").ToTable("rows").GroupBy("groups", strings.ToUpper)
@@ -336,7 +337,7 @@ var obstacles = map[string]decisionCase{
 	}},
 	"a store upstream has started from now": {want: "refuse n, keep rows", why: "lacks its earlier records", advice: `give "rows" the option topology.Version(2)`,
 		program: func(r release) { r.count(r.read("in").ToTable("rows", topology.Version(advised(r, 1, 2))).Stream()) },
-		past:    func(m *deploy.Manifest) { m.Entries = []deploy.Entry{{Place: "store rows", MissedUntil: 1}} }},
+		past:    func(m *manifest.Manifest) { m.Entries = []manifest.Entry{{Place: "store rows", MissedUntil: 1}} }},
 	"tasks with more partitions": {want: "refuse n", why: "different partition counts", program: func(r release) {
 		s := r.read("in")
 		s.Merge(r.read("wide")).To(r.output())

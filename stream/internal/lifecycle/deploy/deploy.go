@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
-	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file defines where an operator starts when it is added to an app that has already processed records, and isn't
@@ -22,146 +22,43 @@ import (
 // that starts at 12:40 would see only a third of its first hour, so it skips the windows that had already begun.
 //
 // In both cases, all tasks must switch at the same moment. Programs with different stores or outputs therefore never
-// run together, see [Description.Structure]. During the handover, the previous program can no longer
-// commit, and one new process records an [Entry] in the ledger. Each such deploy has a number, its generation.
+// run together, see [Structure]. During the handover, the previous program can no longer
+// commit, and one new process records an [manifest.Entry] in the ledger. Each such deploy has a number, its generation.
 // A task commits its backfill progress along with its offsets (see [checkpoint.Deployed]), so a crash neither skips
 // nor repeats a row.
 
-// Commits holds an app's committed offsets, by topic and partition. Partitions without a commit have the zero value.
-type Commits map[string][]checkpoint.Commit
-
-// Add adds the offset of a partition.
-func (c Commits) Add(topic string, partition int32, offset int64, saved checkpoint.Checkpoint) {
-	for int(partition) >= len(c[topic]) {
-		c[topic] = append(c[topic], checkpoint.Commit{})
-	}
-	c[topic][partition] = checkpoint.Commit{Offset: offset, Checkpoint: saved}
-}
-
-// all returns the commits of all topics, in any order.
-func (c Commits) all() []checkpoint.Commit { return slices.Concat(slices.Collect(maps.Values(c))...) }
-
-// Has reports whether a partition has a commit. An offset of 0 counts only if a task has committed it.
-func (c Commits) Has(topic string, partition int32) bool {
-	commit := c.At(topic, partition)
-	return commit.Offset > 0 || commit.Checkpoint.Task.Commits > 0
-}
-
-// HasRead reports whether a task has committed in a topic since the last reset.
-func (c Commits) HasRead(topic string) bool {
-	return slices.ContainsFunc(c[topic], func(one checkpoint.Commit) bool { return one.Checkpoint.Task.Commits > 0 })
-}
-
-// OfTask returns a task's newest checkpoint, given its source topics and partition.
-func (c Commits) OfTask(topics []string, partition int) checkpoint.Checkpoint {
-	latest := checkpoint.Initial()
-	turn := latest.Task.LatestTurn
-	for _, topic := range topics {
-		saved := c.At(topic, int32(partition)).Checkpoint
-		if saved.Task.Commits > latest.Task.Commits {
-			latest = saved
-		}
-		if saved.Task.Commits > 0 && saved.Task.LatestTurn.Compare(&turn) > 0 { // a source that lags saves its own turn
-			turn = saved.Task.LatestTurn
-		}
-	}
-	latest.Task.LatestTurn = turn
-	return latest
-}
-
-// FollowReset reports whether the app was just reset: some offsets were committed by the reset, and no task has
-// replaced them yet.
-func (c Commits) FollowReset() bool {
-	return slices.ContainsFunc(c.all(), func(one checkpoint.Commit) bool {
-		return one.Checkpoint.Task.Commits == 0 && one.Checkpoint.TopicID != [16]byte{}
-	})
-}
-
-// renewed returns the sink topics that Leat 0.1 has deleted in a reset or a restore, according to the checkpoints.
-func (c Commits) renewed() (topics checkpoint.NameSet) {
-	for _, commit := range c.all() {
-		topics = topics.Union(commit.Checkpoint.Reset.Renewed)
-	}
-	return topics
-}
-
-// reached returns the greatest event time that the readers of some topics have reached, or NoTime.
-func (c Commits) reached(topics []string) int64 {
-	time := int64(plan.NoTime)
-	for _, topic := range topics {
-		for _, commit := range c[topic] {
-			if n := &commit.Checkpoint; n.Task.Commits > 0 && n.Task.StreamTime != plan.NoTime { // timers and windows can be ahead of the records
-				time = max(time, n.Task.StreamTime, n.Task.LatestTurn.Time, n.Input.Reached, n.Input.Applied().Time)
-			}
-		}
-	}
-	return time
-}
-
-// hold reports whether any checkpoint lists a store as holding unfinished work.
-func (c Commits) hold(store string) bool {
-	return slices.ContainsFunc(c.all(), func(one checkpoint.Commit) bool { return one.Checkpoint.Work.Holding.Contains(store) })
-}
-
-// place identifies an operator's store or output as "store NAME" or "topic NAME". It returns "" if the operator has
-// neither.
-func (d *Description) place(o *ManifestOperator) string {
-	switch {
-	case o.Store != "":
-		return storePlace(o.Store)
-	case o.Role == prop.Sink:
-		return "topic " + d.topicOf(*o)
-	}
-	return ""
-}
-
-// topicsBefore returns the inputs and the repartition topics whose records reach an operator.
-func (d *Description) topicsBefore(o *ManifestOperator) (topics []string) {
-	for _, from := range d.reaching(o) {
-		if topic := d.topicOf(*from); topic != "" {
-			topics = append(topics, topic)
-		}
-	}
-	slices.Sort(topics)
-	return topics
-}
-
 // isAdded reports whether an operator's store starts empty, or its output is new or receives an additional table.
 // Rebuilt stores and outputs don't count, because they are as complete as if they had always existed.
-func (c *Change) isAdded(o *ManifestOperator) bool {
+func (c *Change) isAdded(o *manifest.Operator) bool {
 	if o.Store != "" {
-		return (c.old.anyStore(o.Store) == nil || c.discardsRows(o.Store)) && !c.isRebuilt(o.Store)
+		return (c.old.AnyStore(o.Store) == nil || c.discardsRows(o.Store)) && !c.isRebuilt(o.Store)
 	}
-	switch place := c.new.place(o); {
+	switch place := c.new.PlaceOf(o); {
 	case place == "", c.previousTable(place) != nil, c.catchUp(o) != nil, c.resumesAppending(o):
 		return false
-	case !c.old.hasPlace(place):
+	case !c.old.HasPlace(place):
 		return !o.WithHistory
 	default:
-		return lacks(c.old.tablesBefore(place), c.new.tablesIn(place)) && !c.switches(o)
+		return lacks(c.old.TablesBefore(place), tablesIn(c.new, place)) && !c.switches(o)
 	}
-}
-
-func (d *Description) hasPlace(place string) bool {
-	return slices.ContainsFunc(d.Operators, func(o ManifestOperator) bool { return d.place(&o) == place })
 }
 
 // addedBefore returns the operators upstream of o whose stores start empty.
-func (c *Change) addedBefore(o *ManifestOperator) []*ManifestOperator {
-	return slices.DeleteFunc(c.new.walk(o.senders(), (*ManifestOperator).senders), func(before *ManifestOperator) bool {
+func (c *Change) addedBefore(o *manifest.Operator) []*manifest.Operator {
+	return slices.DeleteFunc(c.new.Walk(o.Senders(), (*manifest.Operator).Senders), func(before *manifest.Operator) bool {
 		return before.Store == "" || !c.isAdded(before)
 	})
 }
 
 // droppedInputs returns the topics of the sources that used to feed an operator, and that the new program declares as dropped. Their
 // replacements don't repeat their records, so a store that starts empty has missed those records.
-func (c *Change) droppedInputs(o *ManifestOperator) (topics []string) {
-	was := find(c.old.Operators, o.Name)
+func (c *Change) droppedInputs(o *manifest.Operator) (topics []string) {
+	was := c.old.Operator(o.Name)
 	if was == nil {
 		return nil
 	}
-	for _, input := range c.old.feedsBefore(was) {
-		if slices.Contains(c.new.Dropped, input.Feed) && slices.Contains(c.old.inputsFeeding(was), input.Topic) {
+	for _, input := range feedsBefore(c.old, was) {
+		if slices.Contains(c.new.Dropped, input.Feed) && slices.Contains(c.old.InputsFeeding(was), input.Topic) {
 			topics = append(topics, input.Topic)
 		}
 	}
@@ -170,7 +67,7 @@ func (c *Change) droppedInputs(o *ManifestOperator) (topics []string) {
 
 // missedUntil returns the latest event time at which an added operator may miss a record, given that its inputs were
 // already processed up to time.
-func (c *Change) missedUntil(o *ManifestOperator, time int64) int64 {
+func (c *Change) missedUntil(o *manifest.Operator, time int64) int64 {
 	for _, first := range c.addedBefore(o) { // a new join lacks the pairs whose first record it has missed
 		if first.Windows != nil && time != plan.NoTime {
 			time = first.Windows.PartialUntil(time)
@@ -179,18 +76,18 @@ func (c *Change) missedUntil(o *ManifestOperator, time int64) int64 {
 	return time
 }
 
-// backfilled returns the generation up to which all tasks have done their backfills.
-func (m *Manifest) backfilled(commits Commits) int64 {
+// backfilledInAll returns the generation up to which all tasks have done their backfills.
+func backfilledInAll(m *manifest.Manifest, commits Commits) int64 {
 	least := m.Generation
 	for i := range m.Stores {
-		least = min(least, m.backfilledIn(&m.Stores[i], commits))
+		least = min(least, backfilledIn(m, &m.Stores[i], commits))
 	}
 	return least
 }
 
 // backfilledIn returns the generation up to which all of a store's tasks have done their backfills. A task that has never
 // committed has done none, although it may have the rows of a rebuilt store.
-func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
+func backfilledIn(m *manifest.Manifest, s *manifest.Store, commits Commits) int64 {
 	least := m.Generation
 	sources := slices.DeleteFunc(slices.Clone(s.Sources), func(topic string) bool {
 		return slices.ContainsFunc(s.Sources, func(source string) bool { return topic == plan.RedriveTopic(m.App, source) })
@@ -211,10 +108,10 @@ func (m *Manifest) backfilledIn(s *ManifestStore, commits Commits) int64 {
 }
 
 // Deployment returns the deploy history in the form that tasks need. m must come from [Change.Succeed].
-func (m *Manifest) Deployment() *plan.Deployment {
+func Deployment(m *manifest.Manifest) *plan.Deployment {
 	d := &plan.Deployment{Generation: m.Generation, Began: map[string]int64{}, Ranks: m.Ranks, Rebuilt: m.RebuiltTurns}
-	d.Incomplete = m.incomplete
-	d.Recomputed = m.recomputed()
+	d.Incomplete = func(topic string, until int64) map[string]int64 { return incompleteStores(m, topic, until) }
+	d.Recomputed = recomputedOperators(m)
 	d.Preloaded = m.Preloaded()
 	d.RebuiltIn = map[string]int64{}
 	d.InFlight = map[string][]plan.InFlight{}
@@ -222,14 +119,14 @@ func (m *Manifest) Deployment() *plan.Deployment {
 		d.InFlight[t.Topic] = t.InFlight
 	}
 	for _, c := range m.Corrections { // corrections run first, because they bypass the caches that a backfill can fill
-		if b, needed := c.backfill(m); needed {
+		if b, needed := correctionBackfill(c, m); needed {
 			d.Backfills = append(d.Backfills, b)
 		}
 	}
 	added := map[string]int64{}
 	for _, e := range m.Entries {
-		store, isStore := e.store()
-		if isStore && e.Rebuilt != NotRebuilt {
+		store, isStore := e.Store()
+		if isStore && e.Rebuilt != manifest.NotRebuilt {
 			d.RebuiltIn[store] = max(e.Generation, plan.FirstGeneration)
 		}
 		if isStore && e.Join != (plan.JoinChange{}) {
@@ -238,19 +135,19 @@ func (m *Manifest) Deployment() *plan.Deployment {
 		if isStore && e.Lag != (plan.FormerLag{}) {
 			d.FormerLags = merged(d.FormerLags, map[string]plan.FormerLag{store: e.Lag})
 		}
-		if generation := e.awaitedBackfill(); generation > 0 {
+		if generation := e.AwaitedBackfill(); generation > 0 {
 			added[e.Place] = generation
 		}
 	}
 	for _, generation := range slices.Compact(slices.Sorted(maps.Values(added))) {
-		d.Backfills = append(d.Backfills, m.backfills(generation, func(o *ManifestOperator) int64 {
-			return added[m.place(o)]
+		d.Backfills = append(d.Backfills, backfillsOf(m, generation, func(o *manifest.Operator) int64 {
+			return added[m.PlaceOf(o)]
 		})...)
 	}
 	slices.SortStableFunc(d.Backfills, func(a, b plan.Backfill) int { return cmp.Compare(a.Generation, b.Generation) })
-	d.Blocking = m.lastBlocking(d.Backfills)
+	d.Blocking = lastBlocking(m, d.Backfills)
 	for _, s := range m.Stores {
-		if e := find(m.Entries, storePlace(s.Name)); e != nil && m.hasWindows(&s) && e.MissedUntil != plan.NoTime {
+		if e := m.RecordedEntry(manifest.StorePlace(s.Name)); e != nil && hasWindows(m, &s) && e.MissedUntil != plan.NoTime {
 			d.Began[s.Name] = e.MissedUntil
 			if !e.BeganLate {
 				d.Truncated = append(d.Truncated, s.Name)
@@ -262,24 +159,24 @@ func (m *Manifest) Deployment() *plan.Deployment {
 
 // hasWindows reports whether a store's operator needs all records in a window to compute a result. A stream join doesn't:
 // each pair depends only on its two records.
-func (d *Description) hasWindows(s *ManifestStore) bool {
-	o := find(d.Operators, s.Operator)
+func hasWindows(m *manifest.Manifest, s *manifest.Store) bool {
+	o := m.Operator(s.Operator)
 	windowed := o != nil && s.Windows != nil && o.Past == prop.InWindows
 	return windowed && (o.Emits == prop.Rows || s.Windows.OnClose)
 }
 
-// backfills returns the backfills that one generation needs. added returns the generation in which an operator's
+// backfillsOf returns the backfills that one generation needs. added returns the generation in which an operator's
 // store or output was added.
-func (d *Description) backfills(generation int64, added func(*ManifestOperator) int64) (list []plan.Backfill) {
-	for _, s := range d.Stores {
-		table := find(d.Operators, s.Operator)
-		if table == nil || table.Store != s.Name || !table.hasRows() || table.Final() || added(table) >= generation {
+func backfillsOf(m *manifest.Manifest, generation int64, added func(*manifest.Operator) int64) (list []plan.Backfill) {
+	for _, s := range m.Stores {
+		table := m.Operator(s.Operator)
+		if table == nil || table.Store != s.Name || !table.HasRows() || table.Final() || added(table) >= generation {
 			continue
 		}
 		b := plan.Backfill{Generation: generation, Store: s.Name, Receivers: map[string]bool{}}
 		var follow func(from string) bool
 		follow = func(from string) (wanted bool) {
-			for _, o := range d.receivers(from) {
+			for _, o := range m.Receivers(from) {
 				if o.Role == prop.LateOutput { // a late output receives late input records, never table rows
 					continue
 				}
@@ -287,24 +184,24 @@ func (d *Description) backfills(generation int64, added func(*ManifestOperator) 
 				// downstream is new. The search stops at a new store, whose results are new anyway, unless that store merely delays
 				// records.
 				isNew, isOld := false, false
-				for _, later := range d.reached(o.Name, func(o *ManifestOperator) bool { return o.Store != "" && !o.onlyHolds() && added(o) >= generation }) {
-					if isResent := later.Output.WindowsOf == s.Name; d.place(later) != "" && !isResent {
+				for _, later := range m.Reached(o.Name, func(o *manifest.Operator) bool { return o.Store != "" && !o.OnlyHolds() && added(o) >= generation }) {
+					if isResent := later.Output.WindowsOf == s.Name; m.PlaceOf(later) != "" && !isResent {
 						isNew, isOld = isNew || (added(later) == generation && later.Past != prop.InWindows), isOld || added(later) < generation
 					}
 				}
 				switch {
 				case isNew && !isOld:
-					for _, later := range d.behind(o.Name) {
+					for _, later := range m.Behind(o.Name) {
 						if later.Output.WindowsOf != s.Name {
 							b.Receivers[later.Name] = true
 						}
 						wanted = true
 					}
-				case isNew && o.passesRows() && follow(o.Name):
+				case isNew && o.PassesRows() && follow(o.Name):
 					b.Receivers[o.Name] = false
 					wanted = true
-				case isNew && o.Role == prop.Repartition && find(d.Operators, from).Emits != prop.Updates:
-					b.Unreached = append(b.Unreached, d.newBehindRows(o.Name, func(o *ManifestOperator) bool { return added(o) == generation })...)
+				case isNew && o.Role == prop.Repartition && m.Operator(from).Emits != prop.Updates:
+					b.Unreached = append(b.Unreached, newBehindRows(m, o.Name, func(o *manifest.Operator) bool { return added(o) == generation })...)
 				}
 			}
 			return wanted
@@ -317,8 +214,8 @@ func (d *Description) backfills(generation int64, added func(*ManifestOperator) 
 }
 
 // firstBackfills returns the backfills that some new stores and outputs need if all others are complete.
-func (d *Description) firstBackfills(isNew func(*ManifestOperator) bool) []plan.Backfill {
-	return d.backfills(plan.FirstGeneration, func(o *ManifestOperator) int64 {
+func firstBackfills(m *manifest.Manifest, isNew func(*manifest.Operator) bool) []plan.Backfill {
+	return backfillsOf(m, plan.FirstGeneration, func(o *manifest.Operator) int64 {
 		if isNew(o) {
 			return plan.FirstGeneration
 		}
@@ -328,11 +225,11 @@ func (d *Description) firstBackfills(isNew func(*ManifestOperator) bool) []plan.
 
 // newBehindRows follows a table's rows downstream to the nearest stores and outputs, and returns the operators of the
 // new ones.
-func (d *Description) newBehindRows(table string, isNew func(*ManifestOperator) bool) (names []string) {
-	for _, o := range d.receivers(table) {
-		if o.passesRows() || o.Role == prop.Repartition {
-			names = append(names, d.newBehindRows(o.Name, isNew)...)
-		} else if d.place(o) != "" && isNew(o) {
+func newBehindRows(m *manifest.Manifest, table string, isNew func(*manifest.Operator) bool) (names []string) {
+	for _, o := range m.Receivers(table) {
+		if o.PassesRows() || o.Role == prop.Repartition {
+			names = append(names, newBehindRows(m, o.Name, isNew)...)
+		} else if m.PlaceOf(o) != "" && isNew(o) {
 			names = append(names, o.Name)
 		}
 	}
@@ -351,7 +248,7 @@ func (c *comparison) backfilledFrom(operator string) (stores []string) {
 
 // findBackfills sets c.backfills, and refuses any new operator that can't be backfilled.
 func (c *comparison) findBackfills() {
-	c.backfills = c.new.firstBackfills(c.isAdded)
+	c.backfills = firstBackfills(c.new, c.isAdded)
 	for _, b := range c.backfills {
 		for _, operator := range b.Unreached {
 			c.refuse(operator, fmt.Sprintf("it is new, but the rows of store %q reach it only through a topic "+

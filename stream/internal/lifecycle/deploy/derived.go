@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Some stores are derived from other stores' rows. Counting customers by city takes three stores: the customer table,
@@ -14,34 +15,17 @@ import (
 // derived from it, and the upstream stores that emit only changes. A plain upstream table can stay, because a
 // backfill resends its rows.
 
-// keepsRows reports whether the operator's store holds an entry for each row of a table.
-func (o *ManifestOperator) keepsRows() bool {
-	return (o.hasRows() && !o.Final()) || o.Emits == prop.Changes
-}
-
-// derivedFrom returns the operators from whose stores an operator's store is derived directly.
-func (d *Description) derivedFrom(o *ManifestOperator) []*ManifestOperator {
-	if !o.keepsRows() {
-		return nil
-	}
-	upstream := d.sendersUntil(o.senders(), func(in *ManifestOperator) bool {
-		forwardsRows := in.Role == prop.Repartition || in.Role == prop.Grouping || (in.passesRows() && in.Emits != prop.Updates)
-		return in.keepsRows() || !forwardsRows
-	})
-	return slices.DeleteFunc(upstream, func(in *ManifestOperator) bool { return !in.keepsRows() })
-}
-
 // beginTogether returns first, followed by the operators whose stores must start over whenever its store does.
-func (d *Description) beginTogether(first *ManifestOperator) []*ManifestOperator {
-	return d.walk([]string{first.Name}, func(o *ManifestOperator) (partners []string) {
-		for _, from := range d.derivedFrom(o) {
+func beginTogether(m *manifest.Manifest, first *manifest.Operator) []*manifest.Operator {
+	return m.Walk([]string{first.Name}, func(o *manifest.Operator) (partners []string) {
+		for _, from := range m.DerivedFrom(o) {
 			if from.Emits == prop.Changes {
 				partners = append(partners, from.Name)
 			}
 		}
-		for _, later := range d.storeOperators() {
+		for _, later := range m.StoreOperators() {
 			isCopy := o.Store != "" && later.CopyOf == o.Store
-			if isCopy || slices.Contains(d.derivedFrom(later), o) {
+			if isCopy || slices.Contains(m.DerivedFrom(later), o) {
 				partners = append(partners, later.Name)
 			}
 		}
@@ -52,22 +36,22 @@ func (d *Description) beginTogether(first *ManifestOperator) []*ManifestOperator
 // Leftovers returns the topics and stores whose records make the difference incompatible. If they are all empty, the
 // difference is harmless. In a repartition topic, only unread records count. The result is nil if the difference
 // doesn't depend on any records.
-func (d *Difference) Leftovers() []Place { return d.leftovers }
+func (d *Difference) Leftovers() []manifest.WaitingPlace { return d.leftovers }
 
 // allRecordsOf returns leftovers that consist of every record in an operator's topic.
-func allRecordsOf(operator, topic string) []Place {
-	return []Place{{operator, topic, &ManifestStore{}}} // a non-nil store makes all records count, not just unread ones
+func allRecordsOf(operator, topic string) []manifest.WaitingPlace {
+	return []manifest.WaitingPlace{{operator, topic, &manifest.Store{}}} // a non-nil store makes all records count, not just unread ones
 }
 
 // staleOutputs refuses to backfill an output that may still hold rows from an earlier plan. A backfill sends the
 // table's current rows, but wouldn't delete the stale ones. This applies if the output was re-added and can't catch
 // up, if it used to receive a different table, or if its table starts over.
 func (c *comparison) staleOutputs() {
-	for _, o := range c.new.sinks() {
+	for _, o := range c.new.Sinks() {
 		if c.backfilledFrom(o.Name) == nil {
 			continue
 		}
-		if table := c.decisions[c.new.soleTable(c.new.place(o))]; table != nil && table.Action == Refuse {
+		if table := c.decisions[c.new.SoleTable(c.new.PlaceOf(o))]; table != nil && table.Action == Refuse {
 			continue // the output's fate depends on what the user chooses for its table
 		}
 		if c.mayKeepStaleRows(o) {
@@ -78,27 +62,27 @@ func (c *comparison) staleOutputs() {
 }
 
 // mayKeepStaleRows reports whether an output that is backfilled may hold rows that its tables don't have.
-func (c *comparison) mayKeepStaleRows(sink *ManifestOperator) bool {
-	place := c.new.place(sink)
-	topic := c.new.topicOf(*sink)
-	isPrunedSink := find(c.new.Repartitions, topic) != nil && c.old.anyRepartition(topic) == nil
-	switch was := c.old.retired(place); {
+func (c *comparison) mayKeepStaleRows(sink *manifest.Operator) bool {
+	place := c.new.PlaceOf(sink)
+	topic := c.new.TopicOf(*sink)
+	isPrunedSink := c.new.Repartition(topic) != nil && c.old.AnyRepartition(topic) == nil
+	switch was := c.old.Retired(place); {
 	case c.previousTable(place) != nil: // a correction will delete the stale rows
 		return false
-	case was != nil && len(c.new.tablesWrittenTo(sink)) == 0: // stream operators drop deletions anyway
+	case was != nil && len(tablesWrittenTo(c.new, sink)) == 0: // stream operators drop deletions anyway
 		return false
 	case was != nil:
 		startsOver := slices.ContainsFunc(c.backfilledFrom(sink.Name), c.isRebuilt) || len(c.addedBefore(sink)) > 0
-		return startsOver || was.Table != c.new.tableOf(place) || !c.hasMissedNothing(sink)
-	case !c.old.hasPlace(place), isPrunedSink:
+		return startsOver || was.Table != c.new.TableOf(place) || !c.hasMissedNothing(sink)
+	case !c.old.HasPlace(place), isPrunedSink:
 		return false
 	}
-	isNew := func(table *ManifestOperator) bool { return !c.existed(table) }
-	return lacks(c.new.tablesIn(place), c.old.tablesIn(place)) || slices.ContainsFunc(c.addedBefore(sink), isNew)
+	isNew := func(table *manifest.Operator) bool { return !c.existed(table) }
+	return lacks(tablesIn(c.new, place), tablesIn(c.old, place)) || slices.ContainsFunc(c.addedBefore(sink), isNew)
 }
 
 // refuseStale refuses an output that would keep stale rows. That doesn't apply to an empty topic.
-func (c *comparison) refuseStale(sink *ManifestOperator, what string) {
+func (c *comparison) refuseStale(sink *manifest.Operator, what string) {
 	d := c.refuse(sink.Name, what, newOutput(sink.Name, "stale rows could remain in the output"))
 	d.Reason = StaleOutput
 	if sink.Calls == prop.NoCalls {

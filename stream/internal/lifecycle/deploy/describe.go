@@ -10,13 +10,14 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // stores explains each store's decision, and adds the differences that follow from it.
 func (c *comparison) stores() {
-	for _, o := range c.new.storeOperators() {
-		now := find(c.new.Stores, o.Store)
-		was := c.old.anyStore(o.Store)
+	for _, o := range c.new.StoreOperators() {
+		now := c.new.Store(o.Store)
+		was := c.old.AnyStore(o.Store)
 		switch d := c.decisions[o.Store]; d.Action {
 		case Keep:
 			c.kept(d, was, now)
@@ -40,20 +41,20 @@ func (c *comparison) stores() {
 	}
 	for i := range c.old.Stores {
 		was := &c.old.Stores[i]
-		if find(c.new.Stores, was.Name) == nil {
+		if c.new.Store(was.Name) == nil {
 			c.removed(was)
 		}
 	}
 }
 
 // addForStore adds a difference that concerns a store, and returns it.
-func (c *comparison) addForStore(class Class, s *ManifestStore, what, do string) *Difference {
+func (c *comparison) addForStore(class Class, s *manifest.Store, what, do string) *Difference {
 	c.found = append(c.found, Difference{Class: class, Operator: s.Operator, What: fmt.Sprintf("store %q: %s", s.Name, what), Do: do, store: s.Name})
 	return &c.found[len(c.found)-1]
 }
 
 // refuseStore adds a refusal that concerns a store, and returns it.
-func (c *comparison) refuseStore(s *ManifestStore, what string, choices ...Choice) *Difference {
+func (c *comparison) refuseStore(s *manifest.Store, what string, choices ...Choice) *Difference {
 	d := c.addForStore(Incompatible, s, what, "")
 	d.Choices = choices
 	return d
@@ -67,8 +68,8 @@ func clauses(texts ...string) string {
 // unchanged is the [Decision.Why] of a store that the deploy doesn't affect.
 const unchanged = "unchanged"
 
-func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
-	if find(c.old.Stores, now.Name) == nil {
+func (c *comparison) kept(d *Decision, was, now *manifest.Store) {
+	if c.old.Store(now.Name) == nil {
 		d.Why = cmp.Or(d.Why, "re-added")
 		c.addForStore(New, now, d.Why, "")
 	}
@@ -76,7 +77,7 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 		c.addForStore(Safe, now, change.What, change.Do)
 		d.Why = clauses(d.Why, change.What)
 	}
-	if c.old.keepsClosed(now.Name) && !c.new.keepsClosed(now.Name) {
+	if keepsClosed(c.old, now.Name) && !keepsClosed(c.new, now.Name) {
 		const what = "discards its closed windows, because no keyed output needs them; if the output returns, they are recomputed, " +
 			"unless they are sessions, feed another store, or can't be rebuilt exactly"
 		c.addForStore(Safe, now, what, "")
@@ -94,25 +95,25 @@ func (c *comparison) kept(d *Decision, was, now *ManifestStore) {
 
 // returningInputs returns the topics that once fed a store, that the app has since stopped reading, and that will feed the
 // store again. The app can resume there only if it still has its offsets, which can expire and which a restore deletes.
-func (c *Change) returningInputs(was ManifestStore) (topics []string) {
-	o := find(c.new.Operators, cmp.Or(find(c.new.Stores, was.Name), &ManifestStore{}).Operator)
+func (c *Change) returningInputs(was manifest.Store) (topics []string) {
+	o := c.new.Operator(cmp.Or(c.new.Store(was.Name), &manifest.Store{}).Operator)
 	if o == nil || o.Store != was.Name {
 		return nil
 	}
-	for _, topic := range c.old.formerInputs(o) {
+	for _, topic := range formerInputs(c.old, o) {
 		isRemoved := c.old.Input(topic) == nil
-		if isRemoved && slices.Contains(c.new.inputsFeeding(o), topic) {
+		if isRemoved && slices.Contains(c.new.InputsFeeding(o), topic) {
 			topics = append(topics, topic)
 		}
 	}
 	return topics
 }
 
-func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
-	now := find(c.new.Stores, o.Store)
+func (c *comparison) rebuilt(d *Decision, o *manifest.Operator) {
+	now := c.new.Store(o.Store)
 	var records int64
 	var reads, compacted []string
-	for _, topic := range sourceTopics(c.rebuiltOperators([]string{o.Name})) {
+	for _, topic := range manifest.SourceTopics(c.rebuiltOperators([]string{o.Name})) {
 		if c.isNewInput(topic) {
 			reads = append(reads, "all of the new input "+topic)
 		} else {
@@ -145,7 +146,7 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 	for _, store := range c.storesLoadedFor(o) {
 		cost += fmt.Sprintf("; past records join the current rows of store %q", store)
 	}
-	for _, input := range c.new.feedsBefore(o) {
+	for _, input := range feedsBefore(c.new, o) {
 		if !input.Reloads && !c.isUnreadInput(input.Topic) {
 			cost += fmt.Sprintf("; source %q won't read its input again, so earlier records keep their keys and values", input.Feed)
 		}
@@ -156,19 +157,19 @@ func (c *comparison) rebuilt(d *Decision, o *ManifestOperator) {
 
 // takesOverFinalResults reports whether an operator writes to an output that has received a removed operator's final results.
 // The two close their windows independently, for example if a partition is idle for only one of them.
-func (c *Change) takesOverFinalResults(o *ManifestOperator) bool {
-	isRemoved := func(was *ManifestOperator) bool {
-		return was.Store != "" && was.Final() && find(c.new.Stores, was.Store) == nil
+func (c *Change) takesOverFinalResults(o *manifest.Operator) bool {
+	isRemoved := func(was *manifest.Operator) bool {
+		return was.Store != "" && was.Final() && c.new.Store(was.Store) == nil
 	}
-	return slices.ContainsFunc(c.new.sinks(), func(sink *ManifestOperator) bool {
-		place := c.new.place(sink)
-		return slices.Contains(c.new.feedersOf(place), o) && slices.ContainsFunc(c.old.feedersOf(place), isRemoved)
+	return slices.ContainsFunc(c.new.Sinks(), func(sink *manifest.Operator) bool {
+		place := c.new.PlaceOf(sink)
+		return slices.Contains(feedersOf(c.new, place), o) && slices.ContainsFunc(feedersOf(c.old, place), isRemoved)
 	})
 }
 
 // effects warns if a rebuilt store's results can cover the same time as earlier ones.
-func (c *Change) effects(o *ManifestOperator) string {
-	was := find(c.old.Stores, o.Store)
+func (c *Change) effects(o *manifest.Operator) string {
+	was := c.old.Store(o.Store)
 	hasOtherWindows := was != nil && o.Final() && was.Windows.String() != o.Windows.String()
 	isSuccessor := was == nil && o.Final() && c.takesOverFinalResults(o)
 	if hasOtherWindows || isSuccessor {
@@ -177,8 +178,8 @@ func (c *Change) effects(o *ManifestOperator) string {
 	return ""
 }
 
-func (c *comparison) started(d *Decision, o *ManifestOperator) {
-	now := find(c.new.Stores, o.Store)
+func (c *comparison) started(d *Decision, o *manifest.Operator) {
+	now := c.new.Store(o.Store)
 	var contents string
 	switch tables := c.backfilledFrom(o.Name); {
 	case now.Permanent:
@@ -187,7 +188,7 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 		contents = "begins with the rows of " + listOf("store", tables)
 	case !c.hasMissedInput(o) && len(c.droppedInputs(o)) == 0:
 		contents = "begins with its input"
-	case c.new.hasWindows(now):
+	case hasWindows(c.new, now):
 		contents = "starts from now, so the windows that have already begun get no further result"
 	default:
 		contents = "starts from now"
@@ -199,14 +200,14 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 		contents += fmt.Sprintf("; it can let duplicates of earlier records through for %v", time.Duration(o.Windows.SizeMS)*time.Millisecond)
 	}
 	d.Why = clauses(d.Why, contents)
-	if written := c.existingOutputs(o); len(written) > 0 && c.existed(o) && !c.new.hasWindows(now) {
-		d.Why += "; its previous rows are deleted from " + c.new.describeOutputs(written...)
+	if written := c.existingOutputs(o); len(written) > 0 && c.existed(o) && !hasWindows(c.new, now) {
+		d.Why += "; its previous rows are deleted from " + describeOutputs(c.new, written...)
 	}
-	if streams := c.new.outputsOf(o).streams; len(streams) > 0 && c.backfilledFrom(o.Name) != nil {
-		d.Why += "; the resulting updates go to " + c.new.describeOutputs(streams...)
+	if streams := c.new.OutputsOf(o).Streams; len(streams) > 0 && c.backfilledFrom(o.Name) != nil {
+		d.Why += "; the resulting updates go to " + describeOutputs(c.new, streams...)
 	}
 	difference := c.addForStore(New, now, d.Why, "")
-	if was := find(c.old.Stores, o.Store); was != nil {
+	if was := c.old.Store(o.Store); was != nil {
 		difference.Topics = []string{was.Changelog}
 		difference.forgetsWaiting = true
 		difference.Dropped = c.startsFromNow(o)
@@ -215,25 +216,25 @@ func (c *comparison) started(d *Decision, o *ManifestOperator) {
 	if c.isLoadedTable(o) {
 		c.refuseStore(now, "it would start empty, and its source won't send the existing rows again", reloadTable)
 	}
-	if first := c.newDelay(o); first != nil && c.new.hasWindows(now) {
+	if first := c.newDelay(o); first != nil && hasWindows(c.new, now) {
 		c.refuseStore(now, fmt.Sprintf("it is new, and so is %q, which would have delayed earlier records into its first windows", first.Name),
 			Manual("add the windows in a later deploy, when %q has run for longer than its delays", first.Name).To("get complete windows", KeepsData))
 	}
 }
 
 // retainedHint returns a parenthesis about how a store that starts empty could include the retained records, or "".
-func (c *comparison) retainedHint(d *Decision, o *ManifestOperator) string {
+func (c *comparison) retainedHint(d *Decision, o *manifest.Operator) string {
 	switch loser := d.obstacle.loser; {
 	case !d.obstacle.isLoss || c.mode.returns():
 		return ""
-	case find(c.old.Stores, loser.Store) != nil:
+	case c.old.Store(loser.Store) != nil:
 		return fmt.Sprintf(" (store %q would have to be rebuilt too)", loser.Store)
 	}
 	return fmt.Sprintf(" (to include the retained records, %v)", c.raise(o, AddFromRetained))
 }
 
 // newDelay returns a new operator upstream of o that delays records by an unpredictable time, or nil.
-func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
+func (c *comparison) newDelay(o *manifest.Operator) *manifest.Operator {
 	for _, first := range c.addedBefore(o) {
 		if (first.Holds == prop.HoldsRecords || first.Holds == prop.HoldsTimers) && c.hasMissedInput(first) {
 			return first
@@ -242,27 +243,27 @@ func (c *comparison) newDelay(o *ManifestOperator) *ManifestOperator {
 	return nil
 }
 
-func (c *comparison) refused(d *Decision, o *ManifestOperator) {
+func (c *comparison) refused(d *Decision, o *manifest.Operator) {
 	choices := c.waysOut(d, o)
-	if loser := d.obstacle.loser; loser != nil && c.existed(loser) && !slices.Contains(c.new.sharingHistory(o), loser) {
+	if loser := d.obstacle.loser; loser != nil && c.existed(loser) && !slices.Contains(sharingHistory(c.new, o), loser) {
 		choices = c.waysOut(d, loser) // this store's own consent wouldn't help
 		d.Why += fmt.Sprintf("; it must be rebuilt together with store %q", loser.Store)
 	}
 	if d.obstacle.why != "" {
 		d.Why += "; it can't be rebuilt exactly, because " + d.obstacle.why
 	}
-	refusal := c.refuseStore(find(c.new.Stores, o.Store), d.Why, choices...)
+	refusal := c.refuseStore(c.new.Store(o.Store), d.Why, choices...)
 	refusal.Reason = InexactRebuild
 	refusal.Cause = d.obstacle.why
-	refusal.depth = c.new.depth(o)
+	refusal.depth = depthOf(c.new, o)
 }
 
 // waysOut lists the ways to deploy an outdated store that can't be rebuilt exactly.
-func (c *comparison) waysOut(d *Decision, o *ManifestOperator) []Choice {
+func (c *comparison) waysOut(d *Decision, o *manifest.Operator) []Choice {
 	if c.followsRenamedFeed(o) { // keeping the state would count the input twice
 		return []Choice{Manual("follow the advice for its source").To("count the input once", KeepsData)}
 	}
-	if entityinfo.IsStatesFormat(find(c.new.Stores, o.Store).Value) { // a state that lacks an event would be wrong forever
+	if entityinfo.IsStatesFormat(c.new.Store(o.Store).Value) { // a state that lacks an event would be wrong forever
 		return append(d.obstacle.choices(), Manual("undo the change").Keeping(), resetApp(c.new.App))
 	}
 	choices := append(d.obstacle.choices(), c.waysToKeep(o)...)
@@ -270,11 +271,11 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) []Choice {
 		choices = append(choices, c.rebuildFromRetained(o))
 	}
 	switch {
-	case !c.areReplaceable(c.new.beginTogether(o)), o.Holds == prop.HoldsSamples:
+	case !c.areReplaceable(beginTogether(c.new, o)), o.Holds == prop.HoldsSamples:
 		return append(choices, Manual("undo the change, or add the new operator under another name").Keeping())
 	case c.isLoadedTable(o):
 		return append(choices, reloadTable)
-	case c.new.canBeFilled(o):
+	case c.new.CanBeFilled(o):
 		return append(choices, c.raise(o, AddFromNow).To("empty it and its outputs, and fill them again from the current rows", RecomputesData))
 	default:
 		return append(choices, c.emptyFromNow(o))
@@ -282,7 +283,7 @@ func (c *comparison) waysOut(d *Decision, o *ManifestOperator) []Choice {
 }
 
 // waysToKeep lists the ways to deploy without replacing an outdated store's contents.
-func (c *comparison) waysToKeep(o *ManifestOperator) (choices []Choice) {
+func (c *comparison) waysToKeep(o *manifest.Operator) (choices []Choice) {
 	was, now := c.definitions(o)
 	if was == nil {
 		return nil
@@ -292,51 +293,51 @@ func (c *comparison) waysToKeep(o *ManifestOperator) (choices []Choice) {
 	}
 	change, isRedefined := c.redefinition(was, now)
 	choices = append(choices, change.Choices...)
-	if !isRedefined && find(c.old.Stores, o.Store) != nil {
-		if slices.Equal(was.ownVersions(), now.ownVersions()) && !c.new.canBeFilled(o) { // the change is upstream
-			choices = append(choices, was.migration())
+	if !isRedefined && c.old.Store(o.Store) != nil {
+		if slices.Equal(ownVersions(was), ownVersions(now)) && !c.new.CanBeFilled(o) { // the change is upstream
+			choices = append(choices, migrationChoice(was))
 		}
 		if choice := c.restoreVersions(o); choice.Edits != nil && c.hasNewVersion(was, now) {
 			choices = append(choices, choice)
 		}
 	}
-	takesMigration := o.CopyOf == "" && len(c.new.partsOf(o)) == 1 && was.hasUsersValues() && now.hasUsersValues()
+	takesMigration := o.CopyOf == "" && len(partsOf(c.new, o)) == 1 && hasUsersValues(was) && hasUsersValues(now)
 	return slices.DeleteFunc(choices, func(choice Choice) bool { return choice.Edits[0].Kind == AddMigration && !takesMigration })
 }
 
 // restoreVersions returns the choice to declare the versions with which an operator's store was computed. That undoes the
 // change if the user has raised a version, but not if a migration replaces it, or if a rollback has lowered it.
-func (c *Change) restoreVersions(o *ManifestOperator) Choice {
+func (c *Change) restoreVersions(o *manifest.Operator) Choice {
 	choice := Choice{Goal: "apply the change only to new records", Cost: KeepsData}
-	feeders := c.new.walk([]string{o.Name}, c.new.feeders)
+	feeders := c.new.Walk([]string{o.Name}, c.new.Feeders)
 	migrates := c.migrates(c.definitions(o))
 	if migrates { // a migration covers the changes upstream
 		feeders = feeders[:1]
 	}
 	for _, from := range feeders {
-		deployed := cmp.Or(find(c.old.Operators, from.Name), &ManifestOperator{}).version().Number
-		edit := NewEdit(SetVersion, c.new.declaredName(from), deployed).Noting("as in the deployed program")
-		if deployed != from.version().Number && from.CopyOf == "" && !slices.Contains(choice.Edits, edit) {
+		deployed := cmp.Or(c.old.Operator(from.Name), &manifest.Operator{}).OwnVersion().Number
+		edit := NewEdit(SetVersion, declaredName(c.new, from), deployed).Noting("as in the deployed program")
+		if deployed != from.OwnVersion().Number && from.CopyOf == "" && !slices.Contains(choice.Edits, edit) {
 			choice.Edits = append(choice.Edits, edit)
-			choice.Undoes = choice.Undoes || (deployed < from.version().Number && !migrates)
+			choice.Undoes = choice.Undoes || (deployed < from.OwnVersion().Number && !migrates)
 		}
 	}
 	return choice
 }
 
 // raise returns the edit that gives an operator's store a version with which an option, such as FromNow, takes effect.
-func (c *Change) raise(o *ManifestOperator, kind EditKind) Edit {
+func (c *Change) raise(o *manifest.Operator, kind EditKind) Edit {
 	var version int
-	for _, part := range c.new.partsOf(o) {
+	for _, part := range partsOf(c.new, o) {
 		version = max(version, c.nextVersion(part))
 	}
-	return NewEdit(kind, c.new.declaredName(o), version)
+	return NewEdit(kind, declaredName(c.new, o), version)
 }
 
 // declaredName returns the name by which the user knows an operator, or the one whose helper it is.
-func (d *Description) declaredName(o *ManifestOperator) string {
-	for _, part := range d.partsOf(o) {
-		if s := find(d.Stores, part.Store); s != nil && s.Suffix == "" {
+func declaredName(m *manifest.Manifest, o *manifest.Operator) string {
+	for _, part := range partsOf(m, o) {
+		if s := m.Store(part.Store); s != nil && s.Suffix == "" {
 			return part.Name
 		}
 	}

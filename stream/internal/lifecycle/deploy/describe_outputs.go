@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // The actions for an output, besides [Refuse].
@@ -23,11 +24,11 @@ const staleRowsText = "rows that the program no longer computes can remain (if t
 // outputDecisions returns a decision for each output that the deploy affects. The other differences must be known.
 func (c *comparison) outputDecisions() (decisions []Decision) {
 	corrections := c.corrections()
-	for _, sink := range c.new.sinks() {
-		place := c.new.place(sink)
-		own := slices.DeleteFunc(slices.Clone(corrections), func(other Correction) bool { return other.Output != place })
+	for _, sink := range c.new.Sinks() {
+		place := c.new.PlaceOf(sink)
+		own := slices.DeleteFunc(slices.Clone(corrections), func(other manifest.Correction) bool { return other.Output != place })
 		why := c.whyAffected(sink, own)
-		name := c.new.describeOutputs(sink)
+		name := describeOutputs(c.new, sink)
 		if why == "" || slices.ContainsFunc(decisions, func(d Decision) bool { return d.Output == name }) {
 			continue
 		}
@@ -47,7 +48,7 @@ func (c *comparison) outputDecisions() (decisions []Decision) {
 }
 
 // classOf returns the class of the difference that stands for an output's decision, or false if others cover it.
-func (c *comparison) classOf(sink *ManifestOperator, action Action) (Class, bool) {
+func (c *comparison) classOf(sink *manifest.Operator, action Action) (Class, bool) {
 	if action == Correct || c.collects(sink) {
 		return Rebuilt, true
 	}
@@ -55,9 +56,9 @@ func (c *comparison) classOf(sink *ManifestOperator, action Action) (Class, bool
 }
 
 // whyAffected says why a deploy concerns an output. It returns "" if it doesn't, or if that depends on a refused store.
-func (c *comparison) whyAffected(sink *ManifestOperator, corrections []Correction) string {
+func (c *comparison) whyAffected(sink *manifest.Operator, corrections []manifest.Correction) string {
 	var upstream string
-	for _, from := range c.new.walk(sink.senders(), c.new.feeders) {
+	for _, from := range c.new.Walk(sink.Senders(), c.new.Feeders) {
 		switch d := c.decisions[from.Store]; {
 		case d == nil || d.Action == Keep:
 		case d.Action == Refuse:
@@ -67,8 +68,8 @@ func (c *comparison) whyAffected(sink *ManifestOperator, corrections []Correctio
 		}
 	}
 	why := cmp.Or(c.whyRefilled(sink), upstream)
-	place := c.new.place(sink)
-	hasNewVersion := !slices.Equal(c.old.outputVersions(place), c.new.outputVersions(place))
+	place := c.new.PlaceOf(sink)
+	hasNewVersion := !slices.Equal(outputVersions(c.old, place), outputVersions(c.new, place))
 	receivesRows := len(corrections) > 0 || c.backfilledFrom(sink.Name) != nil || c.wantsCollection(sink)
 	if why == "" && (receivesRows || hasNewVersion) {
 		return "the operators before it have changed"
@@ -77,8 +78,8 @@ func (c *comparison) whyAffected(sink *ManifestOperator, corrections []Correctio
 }
 
 // effectOn says what an affected output will receive.
-func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) (Action, string) {
-	isReAdded := c.old.retired(c.new.place(sink)) != nil
+func (c *comparison) effectOn(sink *manifest.Operator, corrections []manifest.Correction) (Action, string) {
+	isReAdded := c.old.Retired(c.new.PlaceOf(sink)) != nil
 	action := FillOutput
 	if isReAdded || c.existedBefore(sink) {
 		action = Correct
@@ -87,7 +88,7 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 	if one != nil && (one.obstacle.why == "" || c.backfilledFrom(sink.Name) == nil) {
 		return c.effectOfCollection(*one, action)
 	}
-	windows := c.new.windowsFor(sink)
+	windows := windowsFor(c.new, sink)
 	switch tables := c.backfilledFrom(sink.Name); {
 	case slices.Contains(c.republished, sink):
 		return FillOutput, "first receives the results of all retained input"
@@ -96,8 +97,8 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 		return Continue, "closed windows keep their results, because " + c.whyFrozen(sink)
 	case windows != nil:
 		return action, c.resentWindows(windows, sink, corrections[0])
-	case len(corrections) > 0 && areOfJoin(find(c.new.Stores, corrections[0].Store).Windows):
-	case len(corrections) == 1 && c.new.mappedTable(sink) != nil && c.isRebuilt(corrections[0].Store):
+	case len(corrections) > 0 && areOfJoin(c.new.Store(corrections[0].Store).Windows):
+	case len(corrections) == 1 && mappedTable(c.new, sink) != nil && c.isRebuilt(corrections[0].Store):
 		return action, c.correctedRows(corrections) + "; rows that the table no longer has remain (to have them deleted, use MapRows instead of Stream)"
 	case len(corrections) > 0:
 		return action, c.correctedRows(corrections)
@@ -112,20 +113,20 @@ func (c *comparison) effectOn(sink *ManifestOperator, corrections []Correction) 
 	case !c.hasMissedInput(sink):
 		return Continue, "begins with its input"
 	case action == Correct:
-		return Continue, "receives only future results, and earlier ones stay as they are" + c.new.correctionHint(sink)
+		return Continue, "receives only future results, and earlier ones stay as they are" + correctionHint(c.new, sink)
 	}
-	return Continue, "receives only future results" + c.new.correctionHint(sink)
+	return Continue, "receives only future results" + correctionHint(c.new, sink)
 }
 
 // correctionHint returns a parenthesis about how an output could receive past results too, or "".
-func (d *Description) correctionHint(sink *ManifestOperator) string {
-	if d.needsCollector(sink) {
+func correctionHint(m *manifest.Manifest, sink *manifest.Operator) string {
+	if needsCollector(m, sink) {
 		return " (to compute the past results again, " + laterAdvice(sink) + ".FromRetained())"
 	}
 	return ""
 }
 
-func (c *Change) correctedRows(corrections []Correction) string {
+func (c *Change) correctedRows(corrections []manifest.Correction) string {
 	var tables []string
 	var deletions string
 	rows := "the changed rows"
@@ -142,14 +143,14 @@ func (c *Change) correctedRows(corrections []Correction) string {
 }
 
 func (c *Change) describeTables(stores []string) string {
-	if slices.ContainsFunc(stores, func(name string) bool { return find(c.new.Stores, name).Windows != nil }) {
+	if slices.ContainsFunc(stores, func(name string) bool { return c.new.Store(name).Windows != nil }) {
 		return listOf("store", stores) + " that are within its Retention"
 	}
 	return listOf("store", stores)
 }
 
 // resentWindows says which windows a keyed output will receive again.
-func (c *comparison) resentWindows(table, sink *ManifestOperator, correction Correction) string {
+func (c *comparison) resentWindows(table, sink *manifest.Operator, correction manifest.Correction) string {
 	text := fmt.Sprintf("receives all windows that store %s has kept", table.Store)
 	isRebuilt := c.decisions[table.Store].Action == Replay
 	switch {
@@ -160,14 +161,14 @@ func (c *comparison) resentWindows(table, sink *ManifestOperator, correction Cor
 	case c.lacksClosedWindows(table):
 		text = fmt.Sprintf("receives only the windows within the Retention of store %s, unless you raise the Version of %q", table.Store, table.Name)
 	}
-	if frozen := c.old.entry(correction.Output).FrozenUntil; frozen > 0 && !c.isEmptyAgain(sink) {
+	if frozen := c.old.Entry(correction.Output).FrozenUntil; frozen > 0 && !c.isEmptyAgain(sink) {
 		text += ", except those that had closed by " + plan.TimeText(frozen)
 	}
-	if slices.ContainsFunc(c.new.pathTo(sink), (*ManifestOperator).ChangesKey) {
+	if slices.ContainsFunc(pathTo(c.new, sink), (*manifest.Operator).ChangesKey) {
 		text += ", if its keys include the window"
 	}
-	hasForgotten := slices.ContainsFunc(c.old.sinksOf(correction.Output), func(was *ManifestOperator) bool { return was.Output.WindowsOf == "" })
-	hasRows := c.existedBefore(sink) || c.old.retired(correction.Output) != nil
+	hasForgotten := slices.ContainsFunc(c.old.SinksOf(correction.Output), func(was *manifest.Operator) bool { return was.Output.WindowsOf == "" })
+	hasRows := c.existedBefore(sink) || c.old.Retired(correction.Output) != nil
 	isUnknown := c.predecessorIn(correction.Output, table.Store) == nil
 	switch {
 	case correction.Previous != "" && !hasForgotten:

@@ -1,18 +1,17 @@
 // Package deploy decides whether a program can continue with the state that an app already has.
 //
-// # Types
+// # Steps
 //
-// An app stores a [Manifest], which has two parts. Its [Description] has the topics, operators and stores of the program that ran
-// last, and answers questions about their graph. Its [Ledger] records which input each store includes, and what each output holds.
+// Package manifest describes what an app is, and this package decides what to do about a difference between two manifests.
 //
 // The work of one deploy is in types that are never stored. A deploy takes three steps:
 //
-//  1. When a process starts, [NewManifest] describes its plan. [NewComparison] works out the [Change] from the manifest
+//  1. When a process starts, [manifest.New] describes its plan. [NewComparison] works out the [Change] from the manifest
 //     that the app recorded last, and lists the differences. If a difference is [Incompatible], the process refuses to start.
 //  2. Once package transition holds the app, the previous program can no longer commit. A [Succession] then derives the
 //     next manifest, which records where the added operators begin. If there is a rebuild, [Rebuild.Verify] judges its
 //     results, and [Succession.Adopt] records them. The process then commits that manifest.
-//  3. [Manifest.Deployment] tells the tasks what they have to do, such as backfilling an added operator or correcting an output.
+//  3. [Deployment] tells the tasks what they have to do, such as backfilling an added operator or correcting an output.
 //
 // # Stores
 //
@@ -29,7 +28,7 @@
 //
 // # Outputs
 //
-// An output that holds outdated rows receives a [Correction]. The file depends on what the output holds:
+// An output that holds outdated rows receives a [manifest.Correction]. The file depends on what the output holds:
 //
 //	a table's rows                         outputs.go, outdated_outputs.go, switched_outputs.go
 //	closed windows                         resend.go
@@ -37,7 +36,7 @@
 //	results that no store has              collected.go
 //
 // rewound_outputs.go applies the same corrections after a reset or the restore of a savepoint, and restored.go after the
-// restore of a cluster. rewind.go and rescaled.go carry the ledger through those commands and through a rescale.
+// restore of a cluster. rescaled.go carries the ledger through a rescale.
 //
 // # Waiting records
 //
@@ -47,14 +46,6 @@
 //
 // A refusal has a [Choice] for each way out. refusals.go completes the choices by trying their edits, and reversible.go
 // predicts whether a rollback will work. describe.go and describe_outputs.go explain the decisions.
-//
-// # Walking the graph
-//
-// graph.go has three ways to walk upstream from an operator. For a join of orders with a table of customers:
-//
-//   - Its senders are the operators whose records it receives, here the orders.
-//   - Its dependencies must run for it to give results, here the orders and the customers.
-//   - Its feeders make it outdated when they change. These are the senders, and also the stores that a processor uses.
 //
 // This package is pure. Package plantopic reads and writes manifests, and checks the differences that depend on the
 // contents of the cluster.

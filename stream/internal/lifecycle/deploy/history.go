@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/walk"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Loss says which records an input topic no longer has. The zero value means that the topic is complete.
@@ -31,18 +32,18 @@ type Gap struct {
 //
 // Missing results don't count as wrong. So an hourly count can be recomputed from a topic that has lost its oldest
 // records, as long as the caller makes it skip the first windows.
-func (d *Description) Gaps(losses map[string]Loss) (gaps []Gap) {
+func Gaps(m *manifest.Manifest, losses map[string]Loss) (gaps []Gap) {
 	for _, topic := range slices.Sorted(maps.Keys(losses)) {
 		var truncated, compacted map[string]bool
 		if losses[topic].Beginning {
-			truncated = d.wrongOperators(topic, lacksOldest)
+			truncated = wrongOperators(m, topic, lacksOldest)
 		}
 		if losses[topic].Compacted {
-			compacted = d.wrongOperators(topic, lacksReplaced)
+			compacted = wrongOperators(m, topic, lacksReplaced)
 		}
-		for _, o := range d.Operators {
+		for _, o := range m.Operators {
 			switch {
-			case d.place(&o) == "":
+			case m.PlaceOf(&o) == "":
 			case truncated[o.Name]:
 				gaps = append(gaps, Gap{o.Name, o.Store, topic, "topic " + topic + " has lost its oldest records"})
 			case compacted[o.Name]:
@@ -56,11 +57,11 @@ func (d *Description) Gaps(losses map[string]Loss) (gaps []Gap) {
 
 // GapsFromRemovedInputs returns the stores that still include records from a topic that no longer feeds them.
 // Recomputing such a store would lose those records.
-func (m *Manifest) GapsFromRemovedInputs() (gaps []Gap) {
-	for _, o := range m.storeOperators() {
-		store := find(m.Stores, o.Store)
-		for _, topic := range m.formerInputs(o) {
-			if !store.Permanent && !slices.Contains(m.inputsFeeding(o), topic) {
+func GapsFromRemovedInputs(m *manifest.Manifest) (gaps []Gap) {
+	for _, o := range m.StoreOperators() {
+		store := m.Store(o.Store)
+		for _, topic := range formerInputs(m, o) {
+			if !store.Permanent && !slices.Contains(m.InputsFeeding(o), topic) {
 				gaps = append(gaps, Gap{o.Name, o.Store, topic, "the state includes records from the removed input " + topic})
 			}
 		}
@@ -70,31 +71,25 @@ func (m *Manifest) GapsFromRemovedInputs() (gaps []Gap) {
 
 // formerInputs returns the topics that once fed an operator's store, but that were removed from its inputs or recreated.
 // The operator may come from a later manifest.
-func (m *Manifest) formerInputs(o *ManifestOperator) []string {
-	e := m.entry(storePlace(o.Store))
+func formerInputs(m *manifest.Manifest, o *manifest.Operator) []string {
+	e := m.Entry(manifest.StorePlace(o.Store))
 	return inputsMissingFrom(e, e, o)
 }
 
 // inputsMissingFrom returns the topics that an operator's store includes according to was, but that now doesn't read.
-func inputsMissingFrom(now, was Entry, o *ManifestOperator) (topics []string) {
+func inputsMissingFrom(now, was manifest.Entry, o *manifest.Operator) (topics []string) {
 	// Foreign-key joins and regrouped tables have helper stores, which are always rebuilt together with the result store. Only
 	// the result store's topics count: swapping a join's sides gives a helper another topic, but the join loses nothing.
 	if isHelper := o.Emits == prop.Changes; isHelper {
 		return nil
 	}
 	for _, in := range was.Inputs {
-		if !now.reads(in.Topic, in.TopicID) {
+		if !now.Reads(in.Topic, in.TopicID) {
 			topics = append(topics, in.Topic)
 		}
 	}
 	slices.Sort(topics)
 	return slices.Compact(topics)
-}
-
-// GetsRecordsOf reports whether the records of one of the topics reach an operator. Looking up a table doesn't count.
-func (d *Description) GetsRecordsOf(operator string, topics []string) bool {
-	o := find(d.Operators, operator)
-	return o != nil && overlaps(d.topicsBefore(o), topics)
 }
 
 // defect says how an operator's recomputed results differ from those over the complete input.
@@ -109,13 +104,13 @@ const (
 )
 
 // wrongOperators follows an input's defect downstream, and returns the operators that would compute wrong results.
-func (d *Description) wrongOperators(topic string, initial defect) map[string]bool {
+func wrongOperators(m *manifest.Manifest, topic string, initial defect) map[string]bool {
 	type visit struct {
-		operator *ManifestOperator
+		operator *manifest.Operator
 		defect   defect
 	}
 	var sources []visit
-	for _, o := range d.sourcesOf(topic) {
+	for _, o := range m.SourcesOf(topic) {
 		sources = append(sources, visit{o, initial})
 	}
 	wrong := map[string]bool{}
@@ -123,8 +118,8 @@ func (d *Description) wrongOperators(topic string, initial defect) map[string]bo
 		if from.defect == wrongResults {
 			wrong[from.operator.Name] = true
 		}
-		for i := range d.Operators {
-			to := &d.Operators[i]
+		for i := range m.Operators {
+			to := &m.Operators[i]
 			isWritten := to.Role == prop.Store && slices.Contains(from.operator.Inputs, to.Name)
 			if isWritten || slices.Contains(to.Inputs, from.operator.Name) {
 				next = append(next, visit{to, from.defect.after(to)})
@@ -136,7 +131,7 @@ func (d *Description) wrongOperators(topic string, initial defect) map[string]bo
 }
 
 // after returns the defect in an operator's results if one of its inputs has the defect d.
-func (d defect) after(o *ManifestOperator) defect {
+func (d defect) after(o *manifest.Operator) defect {
 	switch d {
 	case wrongResults:
 		return wrongResults

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file decides what happens to the records in flight if the previous program can't drain, because it was killed or
@@ -27,10 +28,10 @@ import (
 // side by side, so they always process each other's records. A sink's topic has no operators downstream, so only its
 // format matters.
 func (c *comparison) recordsInFlight() {
-	if c.old.Structure() == c.new.Structure() {
+	if Structure(c.old) == Structure(c.new) {
 		return
 	}
-	for _, p := range c.old.inFlight() {
+	for _, p := range placesInFlight(c.old) {
 		route := c.routeOf(p)
 		if route.now.operators == nil {
 			route.judgeRemoved()
@@ -39,7 +40,7 @@ func (c *comparison) recordsInFlight() {
 		}
 	}
 	for _, t := range c.old.RetiredRepartitions {
-		if route := c.routeOf(Place{Operator: t.Operator, Topic: t.Topic}); route.now.operators != nil {
+		if route := c.routeOf(manifest.WaitingPlace{Operator: t.Operator, Topic: t.Topic}); route.now.operators != nil {
 			route.judgeReAdded()
 		}
 	}
@@ -48,12 +49,12 @@ func (c *comparison) recordsInFlight() {
 // route describes where the records in one place would go, in the previous program and in the new one.
 type route struct {
 	*comparison
-	place    Place
+	place    manifest.WaitingPlace
 	was, now passage
 }
 
-func (c *comparison) routeOf(p Place) route {
-	return route{comparison: c, place: p, was: c.old.passageOf(p), now: c.new.passageOf(p)}
+func (c *comparison) routeOf(p manifest.WaitingPlace) route {
+	return route{comparison: c, place: p, was: passageOf(c.old, p), now: passageOf(c.new, p)}
 }
 
 // judgeRemoved handles a place that the new program lacks. An earlier difference already abandons its records.
@@ -67,9 +68,9 @@ func (r route) judgeRemoved() {
 
 // isOverwritten reports whether one of the previous program's operators writes an output that switches to other tables, as
 // when a rollback removes a JoinForeign. The output will receive all rows of those tables, so it needs no earlier updates.
-func (c *Change) isOverwritten(was *ManifestOperator) bool {
-	return slices.ContainsFunc(c.new.sinksOf(c.old.place(was)), func(sink *ManifestOperator) bool {
-		return c.switches(sink) && !c.new.needsEveryUpdate(sink)
+func (c *Change) isOverwritten(was *manifest.Operator) bool {
+	return slices.ContainsFunc(c.new.SinksOf(c.old.PlaceOf(was)), func(sink *manifest.Operator) bool {
+		return c.switches(sink) && !needsEveryUpdate(c.new, sink)
 	})
 }
 
@@ -98,10 +99,10 @@ func (r route) settle(found obstacle, isNeeded bool) {
 // judgeReAdded handles the records that were left in a topic when a deploy removed it. They stay superseded, unless a store
 // that was removed along with the topic continues where it stopped.
 func (r route) judgeReAdded() {
-	resumes := func(store *ManifestOperator) bool {
-		return find(r.old.RetiredStores, store.Store) != nil && !r.discardsRows(store.Store)
+	resumes := func(store *manifest.Operator) bool {
+		return r.old.RetiredStore(store.Store) != nil && !r.discardsRows(store.Store)
 	}
-	if !slices.ContainsFunc(r.now.withStores(r.now.downstream()), resumes) {
+	if !slices.ContainsFunc(r.now.WithStores(r.now.downstream()), resumes) {
 		r.supersede()
 		return
 	}
@@ -140,10 +141,10 @@ func (r route) process() {
 		return
 	}
 	var treatment plan.InFlight
-	was := r.old.anyRepartition(r.place.Topic)
-	now := find(r.new.Repartitions, r.place.Topic)
+	was := r.old.AnyRepartition(r.place.Topic)
+	now := r.new.Repartition(r.place.Topic)
 	if stillCombines := now.Combined && now.Partials == was.Partials; !stillCombines {
-		treatment.PartialsOf = was.combinedStore()
+		treatment.PartialsOf = combinedStore(was)
 	}
 	// Even if the records only fill a table that the rebuild has looked up, they must not count as having missed the rebuild.
 	isReplayed := r.rebuild != nil && slices.Contains(r.rebuild.Operators, r.now.operators[0].Name)
@@ -153,34 +154,21 @@ func (r route) process() {
 }
 
 // reachedUntil returns the passage's operators and those downstream, but doesn't continue past one for which isLast is true.
-func (p passage) reachedUntil(isLast func(*ManifestOperator) bool) (operators []*ManifestOperator) {
+func (p passage) reachedUntil(isLast func(*manifest.Operator) bool) (operators []*manifest.Operator) {
 	for _, first := range p.operators {
-		operators = append(operators, p.reached(first.Name, isLast)...)
+		operators = append(operators, p.Reached(first.Name, isLast)...)
 	}
 	return operators
 }
 
-func (p passage) downstream() []*ManifestOperator {
-	return p.reachedUntil(func(*ManifestOperator) bool { return false })
-}
-
-// withStores adds the stores of the processors in a list of operators.
-func (d *Description) withStores(operators []*ManifestOperator) []*ManifestOperator {
-	all := slices.Clone(operators)
-	for _, o := range operators {
-		for _, name := range o.Inputs {
-			if input := find(d.Operators, name); input != nil && input.Role == prop.Store {
-				all = append(all, input)
-			}
-		}
-	}
-	return all
+func (p passage) downstream() []*manifest.Operator {
+	return p.reachedUntil(func(*manifest.Operator) bool { return false })
 }
 
 // writesAny returns a function that reports whether an operator writes to a matching store.
-func (d *Description) writesAny(matches func(store string) bool) func(*ManifestOperator) bool {
-	return func(o *ManifestOperator) bool {
-		return slices.ContainsFunc(d.withStores([]*ManifestOperator{o}), func(s *ManifestOperator) bool { return matches(s.Store) })
+func writesAny(m *manifest.Manifest, matches func(store string) bool) func(*manifest.Operator) bool {
+	return func(o *manifest.Operator) bool {
+		return slices.ContainsFunc(m.WithStores([]*manifest.Operator{o}), func(s *manifest.Operator) bool { return matches(s.Store) })
 	}
 }
 
@@ -188,37 +176,37 @@ func (d *Description) writesAny(matches func(store string) bool) func(*ManifestO
 // output, lead to a call, or change a Permanent store.
 func (p passage) hasDirectEffects() bool {
 	isPermanent := func(store string) bool {
-		s := find(p.Stores, store)
+		s := p.Store(store)
 		return s != nil && s.Permanent
 	}
-	isEffect := func(o *ManifestOperator) bool {
+	isEffect := func(o *manifest.Operator) bool {
 		return o.Role == prop.Sink || o.Calls == prop.ForEffects || o.Calls == prop.ForAnswers
 	}
-	return slices.ContainsFunc(p.reachedUntil((*ManifestOperator).hasState), isEffect) ||
-		slices.ContainsFunc(p.downstream(), p.writesAny(isPermanent))
+	return slices.ContainsFunc(p.reachedUntil((*manifest.Operator).HasState), isEffect) ||
+		slices.ContainsFunc(p.downstream(), writesAny(p.Manifest, isPermanent))
 }
 
 // recipients returns the operators that would see the waiting records or their results, given that rebuilt stores skip them.
-func (r route) recipients(p passage) []*ManifestOperator {
-	skips := p.writesAny(r.isRebuilt)
-	return slices.DeleteFunc(p.withStores(p.reachedUntil(skips)), skips)
+func (r route) recipients(p passage) []*manifest.Operator {
+	skips := writesAny(p.Manifest, r.isRebuilt)
+	return slices.DeleteFunc(p.WithStores(p.reachedUntil(skips)), skips)
 }
 
 // keptReaders returns the stores and outputs among the recipients that continue with their present contents.
-func (r route) keptReaders(p passage) []*ManifestOperator {
-	return slices.DeleteFunc(r.recipients(p), func(o *ManifestOperator) bool { return !r.isKept(p.place(o)) })
+func (r route) keptReaders(p passage) []*manifest.Operator {
+	return slices.DeleteFunc(r.recipients(p), func(o *manifest.Operator) bool { return !r.isKept(p.PlaceOf(o)) })
 }
 
 // isKept reports whether both programs have a store or an output, and the deploy doesn't replace its contents.
 func (c *Change) isKept(place string) bool {
-	if place == "" || !c.old.hasPlace(place) || !c.new.hasPlace(place) {
+	if place == "" || !c.old.HasPlace(place) || !c.new.HasPlace(place) {
 		return false
 	}
 	if store, isStore := strings.CutPrefix(place, "store "); isStore {
 		return !c.discardsRows(store)
 	}
-	takesRecords := func(o ManifestOperator) bool { return c.new.place(&o) == place && c.new.needsEveryUpdate(&o) }
-	isCorrected := c.previousTable(place) != nil && c.discardsRows(c.new.soleTable(place))
+	takesRecords := func(o manifest.Operator) bool { return c.new.PlaceOf(&o) == place && needsEveryUpdate(c.new, &o) }
+	isCorrected := c.previousTable(place) != nil && c.discardsRows(c.new.SoleTable(place))
 	return !isCorrected || slices.ContainsFunc(c.new.Operators, takesRecords)
 }
 
@@ -227,7 +215,7 @@ func (r route) isNeeded() bool {
 	if len(r.keptReaders(r.was)) > 0 || r.place.Store != nil {
 		return true
 	}
-	hasEffects := func(o *ManifestOperator) bool { return o.Role != prop.Sink && o.Calls == prop.ForEffects }
+	hasEffects := func(o *manifest.Operator) bool { return o.Role != prop.Sink && o.Calls == prop.ForEffects }
 	// If one output replaces another, each record must appear in one of them.
 	replacesOutput := r.was.hasDirectEffects() && r.now.hasDirectEffects() && !r.startsOver()
 	return replacesOutput || slices.ContainsFunc(r.recipients(r.now), hasEffects)
@@ -236,7 +224,7 @@ func (r route) isNeeded() bool {
 // startsOver reports whether the place will carry a table from its beginning, so that its earlier updates are obsolete.
 func (r route) startsOver() bool {
 	first := r.now.operators[0]
-	return r.backfilledFrom(first.Name) != nil || slices.ContainsFunc(r.addedBefore(first), (*ManifestOperator).keepsRows)
+	return r.backfilledFrom(first.Name) != nil || slices.ContainsFunc(r.addedBefore(first), (*manifest.Operator).KeepsRows)
 }
 
 // checkRebuild checks that the rebuild recomputes everything that the waiting records would have caused downstream of the
@@ -245,7 +233,7 @@ func (r route) checkRebuild() obstacle {
 	if r.rebuild == nil {
 		return obstacle{}
 	}
-	for _, o := range r.new.named(r.rebuild.Operators) {
+	for _, o := range r.new.Named(r.rebuild.Operators) {
 		if r.sharesInputWithRebuild() && r.ordersPinnedResults(o) {
 			return because("the rebuild could pass the results of store %q on in the wrong order", o.Store)
 		}
@@ -258,10 +246,10 @@ func (r route) checkRebuild() obstacle {
 		if r.rebuild.Expiring[o.Name].MustMatch {
 			return because("its records could make rows expire in the rebuild of store %q", o.Store)
 		}
-		isAhead := func(from *ManifestOperator) bool {
+		isAhead := func(from *manifest.Operator) bool {
 			return r.isRebuilt(from.Store) && slices.Contains(affected, from)
 		}
-		if slices.ContainsFunc(r.new.upstream(o), isAhead) && r.needsEveryResult(o) {
+		if slices.ContainsFunc(r.new.Upstream(o), isAhead) && r.needsEveryResult(o) {
 			return because("operator %q needs the results of its records, which a rebuild doesn't emit", o.Name)
 		}
 	}
@@ -269,39 +257,39 @@ func (r route) checkRebuild() obstacle {
 }
 
 // affected returns the new program's operators that depend on the place, or on a store that the place used to feed.
-func (r route) affected() []*ManifestOperator {
+func (r route) affected() []*manifest.Operator {
 	var stores []string
-	for _, o := range r.old.withStores(r.was.downstream()) {
+	for _, o := range r.old.WithStores(r.was.downstream()) {
 		if o.Role == prop.Sink {
-			stores = append(stores, r.new.soleTable(r.old.place(o))) // the output's table may have been renamed
+			stores = append(stores, r.new.SoleTable(r.old.PlaceOf(o))) // the output's table may have been renamed
 		} else {
 			stores = append(stores, o.Store)
 		}
 	}
-	isFed := func(o *ManifestOperator) bool {
+	isFed := func(o *manifest.Operator) bool {
 		return slices.Contains(r.now.operators, o) || (o.Store != "" && slices.Contains(stores, o.Store))
 	}
-	return r.new.where(func(o *ManifestOperator) bool { return slices.ContainsFunc(r.new.upstream(o), isFed) })
+	return r.new.Where(func(o *manifest.Operator) bool { return slices.ContainsFunc(r.new.Upstream(o), isFed) })
 }
 
 // ordersPinnedResults reports whether the rebuild sorts the final results of a store whose windows follow the previous
 // program's. Without a drain, that program may have closed a window in only some partitions. The same goes for expiring rows.
-func (c *comparison) ordersPinnedResults(o *ManifestOperator) bool {
+func (c *comparison) ordersPinnedResults(o *manifest.Operator) bool {
 	_, pinsExpiry := c.rebuild.Expiring[o.Name]
-	pinsWindows := o.Final() && c.old.Pins(c.new, o.Store) != nil
+	pinsWindows := o.Final() && PinnedStore(c.old, c.new, o.Store) != nil
 	if !pinsExpiry && !pinsWindows {
 		return false
 	}
 	return slices.ContainsFunc(c.rebuild.Operators, func(name string) bool {
-		later := find(c.new.Operators, name)
-		return later != o && later.Order == prop.TimeOrder && slices.Contains(c.new.walk([]string{name}, c.new.dependencies), o)
+		later := c.new.Operator(name)
+		return later != o && later.Order == prop.TimeOrder && slices.Contains(c.new.Walk([]string{name}, c.new.Dependencies), o)
 	})
 }
 
 // checkReaders checks that the waiting records reach the kept stores and outputs as often as they would have.
 func (r route) checkReaders() obstacle {
-	before := r.old.placesOf(r.keptReaders(r.was))
-	after := r.new.placesOf(r.keptReaders(r.now))
+	before := r.old.PlacesOf(r.keptReaders(r.was))
+	after := r.new.PlacesOf(r.keptReaders(r.now))
 	for _, place := range slices.Concat(before, after) {
 		if !slices.Contains(before, place) || !slices.Contains(after, place) {
 			return because("%s is downstream of it in only one of the two programs", place)
@@ -310,7 +298,7 @@ func (r route) checkReaders() obstacle {
 	if r.was.operators == nil {
 		return obstacle{}
 	}
-	isKeptOrRepartition := func(place string) bool { return slices.Contains(after, place) || !r.new.hasPlace(place) }
+	isKeptOrRepartition := func(place string) bool { return slices.Contains(after, place) || !r.new.HasPlace(place) }
 	if found := r.now.checkRoutes(r.was, isKeptOrRepartition); found.why != "" {
 		return found
 	}
@@ -318,13 +306,6 @@ func (r route) checkReaders() obstacle {
 		return because("its records are updates of a table that the operators downstream will receive anew")
 	}
 	return obstacle{}
-}
-
-func (d *Description) placesOf(operators []*ManifestOperator) (places []string) {
-	for _, o := range operators {
-		places = append(places, d.place(o))
-	}
-	return places
 }
 
 // checkQueueStays checks that a key's new records will join the same queue of calls as its waiting ones. If a Repartition is
@@ -336,11 +317,11 @@ func (r route) checkQueueStays() obstacle {
 		return obstacle{}
 	}
 	for _, input := range r.new.Topics {
-		was := r.old.topic(input)
+		was := r.old.SameTopic(input)
 		if was == nil || was.Partitions != input.Partitions {
 			continue
 		}
-		if r.old.readsDirectly(r.place.Operator, input.Topic) != r.new.readsDirectly(r.now.operators[0].Name, input.Topic) {
+		if readsDirectly(r.old, r.place.Operator, input.Topic) != readsDirectly(r.new, r.now.operators[0].Name, input.Topic) {
 			return because("a repartition of topic %s was added or removed, so new records could overtake the waiting ones", input.Topic)
 		}
 	}
@@ -366,9 +347,9 @@ func (r route) functionsOnTheWay(p passage) (_ sides, lookups []string) {
 	if len(ends) == 0 {
 		ends = r.recipients(p)
 	}
-	way := p.reaching(ends...)
-	isElsewhere := func(o *ManifestOperator) bool { return !slices.Contains(way, o) }
-	return p.sidesOf(way), p.lookedUpBy(slices.DeleteFunc(p.downstream(), isElsewhere)...)
+	way := p.Reaching(ends...)
+	isElsewhere := func(o *manifest.Operator) bool { return !slices.Contains(way, o) }
+	return p.sidesOf(way), lookedUpBy(p.Manifest, slices.DeleteFunc(p.downstream(), isElsewhere)...)
 }
 
 // checkSkippable checks that everything that the rebuild has written can skip the waiting records.
@@ -379,12 +360,12 @@ func (r route) checkSkippable() obstacle {
 		}
 	}
 	// If tables are refilled from a store's rows, they lack the records too, and will receive that store's updates.
-	isLast := func(o *ManifestOperator) bool { return r.rebuild.readsRowsOf(o) || r.new.writesAny(r.isRebuilt)(o) }
-	for _, o := range slices.DeleteFunc(r.new.withStores(r.now.reachedUntil(isLast)), isLast) {
-		isFed := func(store *ManifestOperator) bool {
-			return r.isRebuilt(store.Store) && slices.Contains(r.new.walk([]string{store.Name}, r.new.feeders), o)
+	isLast := func(o *manifest.Operator) bool { return r.rebuild.readsRowsOf(o) || writesAny(r.new, r.isRebuilt)(o) }
+	for _, o := range slices.DeleteFunc(r.new.WithStores(r.now.reachedUntil(isLast)), isLast) {
+		isFed := func(store *manifest.Operator) bool {
+			return r.isRebuilt(store.Store) && slices.Contains(r.new.Walk([]string{store.Name}, r.new.Feeders), o)
 		}
-		if o.mixesRecords() && slices.ContainsFunc(r.new.storeOperators(), isFed) {
+		if mixesRecords(o) && slices.ContainsFunc(r.new.StoreOperators(), isFed) {
 			return because("store %q needs its records, and would pass them on to a rebuilt store that already includes them", o.Store).
 				or(r.rebuildToo(o))
 		}
@@ -397,19 +378,19 @@ func (r route) checkPartials() obstacle {
 	if r.place.Store != nil {
 		return obstacle{}
 	}
-	was := r.old.anyRepartition(r.place.Topic)
-	now := find(r.new.Repartitions, r.place.Topic)
-	stores := []string{was.combinedStore()}
+	was := r.old.AnyRepartition(r.place.Topic)
+	now := r.new.Repartition(r.place.Topic)
+	stores := []string{combinedStore(was)}
 	for _, earlier := range was.InFlight {
 		stores = append(stores, earlier.PartialsOf)
 	}
 	for _, store := range stores {
-		accepts := func(o *ManifestOperator) bool {
-			isMergeable := o.Mergeable || (now != nil && now.mergingStore() == store) // a manifest from a file lacks Mergeable
+		accepts := func(o *manifest.Operator) bool {
+			isMergeable := o.Mergeable || (now != nil && mergingStore(now) == store) // a manifest from a file lacks Mergeable
 			canMerge := isMergeable && !r.isAdded(o)
 			return o.Store == store && (canMerge || r.isRebuilt(store))
 		}
-		if store != "" && !slices.ContainsFunc(r.new.receivers(r.now.operators[0].Name), accepts) {
+		if store != "" && !slices.ContainsFunc(r.new.Receivers(r.now.operators[0].Name), accepts) {
 			return because("the program can't merge the partial aggregates of store %q", store)
 		}
 	}
@@ -417,15 +398,15 @@ func (r route) checkPartials() obstacle {
 }
 
 // combinedStore returns the store whose partial aggregates the program writes to the topic, or "".
-func (t *ManifestTopic) combinedStore() string {
+func combinedStore(t *manifest.Topic) string {
 	if !t.Combined {
 		return ""
 	}
-	return t.mergingStore()
+	return mergingStore(t)
 }
 
 // mergingStore returns the store that would merge the topic's partial aggregates, or "".
-func (t *ManifestTopic) mergingStore() string {
+func mergingStore(t *manifest.Topic) string {
 	store, _, _ := strings.Cut(t.Partials, " ") // the windows follow
 	return store
 }

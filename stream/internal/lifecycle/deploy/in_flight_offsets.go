@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file records which records were in flight at a deploy, so that tasks can keep them from the rebuilt stores.
@@ -16,13 +17,13 @@ import (
 // records are processed.
 
 // PlacesToNote returns the topics for which the caller must call [Comparison.NoteInFlight] if records wait in them.
-func (c *Comparison) PlacesToNote() (places []Place) {
+func (c *Comparison) PlacesToNote() (places []manifest.WaitingPlace) {
 	if c.Running == nil {
 		return nil
 	}
 	for _, t := range slices.Concat(c.Running.Repartitions, c.Running.RetiredRepartitions) {
 		if _, found := c.inFlight[t.Topic]; found || c.feedsRetiredStore(t.Topic) {
-			places = append(places, Place{Operator: t.Operator, Topic: t.Topic})
+			places = append(places, manifest.WaitingPlace{Operator: t.Operator, Topic: t.Topic})
 		}
 	}
 	return places
@@ -30,7 +31,7 @@ func (c *Comparison) PlacesToNote() (places []Place) {
 
 // NoteInFlight records that the previous program has left records in a topic, whose end offsets are ends. If the program's
 // manifest will be recorded, the offsets must have been read after the previous program's last commit.
-func (c *Comparison) NoteInFlight(p Place, ends []int64) {
+func (c *Comparison) NoteInFlight(p manifest.WaitingPlace, ends []int64) {
 	c.Change.LeftInFlight = append(c.Change.LeftInFlight, p.Topic)
 	if c.Rebuild != nil {
 		for partition, end := range ends {
@@ -42,7 +43,7 @@ func (c *Comparison) NoteInFlight(p Place, ends []int64) {
 		return
 	}
 	records.Ends = ends
-	if t := find(c.Program.Repartitions, p.Topic); t != nil {
+	if t := c.Program.Repartition(p.Topic); t != nil {
 		t.InFlight = []plan.InFlight{records}
 	}
 	outcome := "processed, except by the stores that are rebuilt"
@@ -58,7 +59,7 @@ func (c *Comparison) NoteInFlight(p Place, ends []int64) {
 // earlier deploys found, unless the app has processed them since.
 func (s *Succession) continueInFlight() {
 	for i, t := range s.new.Repartitions {
-		inFlight := cmp.Or(s.old.anyRepartition(t.Topic), &ManifestTopic{}).stillInFlight(s.commits)
+		inFlight := stillInFlight(cmp.Or(s.old.AnyRepartition(t.Topic), &manifest.Topic{}), s.commits)
 		for _, records := range t.InFlight {
 			records.Generation = s.generation
 			inFlight = append(inFlight, records)
@@ -68,16 +69,6 @@ func (s *Succession) continueInFlight() {
 }
 
 // stillInFlight returns the entries of t.InFlight whose end offsets the app hasn't reached.
-func (t *ManifestTopic) stillInFlight(commits Commits) []plan.InFlight {
+func stillInFlight(t *manifest.Topic, commits Commits) []plan.InFlight {
 	return slices.DeleteFunc(slices.Clone(t.InFlight), func(records plan.InFlight) bool { return !commits.isBehind(t.Topic, records.Ends) })
-}
-
-// isBehind reports whether the app has yet to reach some offsets in a topic.
-func (c Commits) isBehind(topic string, offsets []int64) bool {
-	return plan.Offsets{topic: offsets}.Exceeds(plan.Offsets(c.cut(topic)))
-}
-
-// anyRepartition returns the named internal topic, whether active or retired, or nil.
-func (m *Manifest) anyRepartition(topic string) *ManifestTopic {
-	return cmp.Or(find(m.Repartitions, topic), find(m.RetiredRepartitions, topic))
 }

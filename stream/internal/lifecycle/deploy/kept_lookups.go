@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Suppose that an app keeps a table of users, and that retention has deleted last year's sign-ups. A rebuild that computed its
@@ -12,7 +13,7 @@ import (
 // differ from those in time order, and take FromRetained.
 
 // outlivingTables returns the tables that the deploy keeps, and that have rows which their retained input wouldn't give.
-func (c *comparison) outlivingTables() []*ManifestOperator {
+func (c *comparison) outlivingTables() []*manifest.Operator {
 	if c.history == nil {
 		return nil
 	}
@@ -20,21 +21,21 @@ func (c *comparison) outlivingTables() []*ManifestOperator {
 	for topic, loss := range c.history.Losses {
 		truncated[topic] = Loss{Beginning: loss.Beginning}
 	}
-	gaps := c.new.Gaps(truncated)
-	return slices.DeleteFunc(c.storesWith(Keep, Migrate), func(o *ManifestOperator) bool {
+	gaps := Gaps(c.new, truncated)
+	return slices.DeleteFunc(c.storesWith(Keep, Migrate), func(o *manifest.Operator) bool {
 		lacksInput := slices.ContainsFunc(gaps, func(gap Gap) bool { return gap.Operator == o.Name }) || len(c.missingInputs(o)) > 0
-		return !lacksInput || !o.hasRows() || o.CopyOf != "" || c.whyOutdated(o) != ""
+		return !lacksInput || !o.HasRows() || o.CopyOf != "" || c.whyOutdated(o) != ""
 	})
 }
 
 // keptLookups returns the outliving tables whose current rows a rebuild loads in order to run some operators. It returns an
 // obstacle if the rebuild looks up such a table, but can't use its current rows.
-func (c *comparison) keptLookups(last []string) (tables []*ManifestOperator, found obstacle) {
+func (c *comparison) keptLookups(last []string) (tables []*manifest.Operator, found obstacle) {
 	outliving := c.outlivingTables()
-	needHistory := slices.DeleteFunc(c.new.named(last), c.new.canBeFilled)
-	fed := c.new.walk(namesOf(needHistory), c.new.feeders)
+	needHistory := slices.DeleteFunc(c.new.Named(last), c.new.CanBeFilled)
+	fed := c.new.Walk(manifest.NamesOf(needHistory), c.new.Feeders)
 	var lookups []string
-	c.new.walk(last, func(o *ManifestOperator) []string {
+	c.new.Walk(last, func(o *manifest.Operator) []string {
 		isPlain := slices.Contains(outliving, o) && o.Time == prop.Timeless && c.isReadable(o)
 		if isPlain && !slices.Contains(fed, o) && !slices.Contains(last, o.Name) {
 			tables = append(tables, o)
@@ -42,12 +43,12 @@ func (c *comparison) keptLookups(last []string) (tables []*ManifestOperator, fou
 		}
 		// A join of tables receives the rows of both sides, even if the compiler also gives it a copy to look up.
 		if receivesAllRows := o.Emits == prop.Rows || o.Emits == prop.Changes; !receivesAllRows {
-			lookups = append(lookups, o.Inputs[len(o.senders()):]...)
+			lookups = append(lookups, o.Inputs[len(o.Senders()):]...)
 		}
-		return c.new.dependencies(o)
+		return c.new.Dependencies(o)
 	})
-	isLoaded := func(o *ManifestOperator) bool { return slices.Contains(tables, o) }
-	for _, o := range c.new.walkUntil(lookups, c.new.dependencies, isLoaded) {
+	isLoaded := func(o *manifest.Operator) bool { return slices.Contains(tables, o) }
+	for _, o := range c.new.WalkUntil(lookups, c.new.Dependencies, isLoaded) {
 		if slices.Contains(outliving, o) && !isLoaded(o) && !slices.Contains(last, o.Name) {
 			return tables, because("store %q has rows whose input is gone, and its current rows can't stand in for the past ones", o.Store)
 		}
@@ -56,7 +57,7 @@ func (c *comparison) keptLookups(last []string) (tables []*ManifestOperator, fou
 }
 
 // storesLoadedFor names the loaded tables that an operator depends on.
-func (c *comparison) storesLoadedFor(o *ManifestOperator) (stores []string) {
+func (c *comparison) storesLoadedFor(o *manifest.Operator) (stores []string) {
 	for _, table := range c.loadedTables() {
 		if slices.Contains(c.rebuiltOperators([]string{o.Name}), table) {
 			stores = append(stores, table.Store)
@@ -66,7 +67,7 @@ func (c *comparison) storesLoadedFor(o *ManifestOperator) (stores []string) {
 }
 
 // loadedTables returns the outliving tables that the deploy's rebuild loads.
-func (c *comparison) loadedTables() []*ManifestOperator {
+func (c *comparison) loadedTables() []*manifest.Operator {
 	tables, _ := c.keptLookups(c.replayedEnds())
 	return tables
 }

@@ -4,22 +4,23 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Windows close by how far the results of the operators upstream can lag. If a deploy lowers that lag, results are still on their
 // way under the former one. If it raises the lag, the windows have already closed for some of the results to come.
 
-// continueLag sets [Entry.Lag] from an operator's lag before and after the deploy, whatever the deploy does with its store.
-func (s *Succession) continueLag(o *ManifestOperator, e *Entry) {
-	was, now := s.old.anyStore(o.Store), find(s.new.Stores, o.Store)
+// continueLag sets [manifest.Entry.Lag] from an operator's lag before and after the deploy, whatever the deploy does with its store.
+func (s *Succession) continueLag(o *manifest.Operator, e *manifest.Entry) {
+	was, now := s.old.AnyStore(o.Store), s.new.Store(o.Store)
 	if was == nil || now == nil || was.Windows == nil || now.Windows == nil {
 		return
 	}
 	keepsWindows := s.keepsWindowsBehind(was)
 	if keepsWindows || !s.isReplaced(o.Store) { // otherwise the store and those windows begin together
-		e.Lag = s.old.entry(e.Place).Lag
+		e.Lag = s.old.Entry(e.Place).Lag
 	}
-	at := s.commits.reached(s.new.topicsBefore(o))
+	at := s.commits.reached(s.new.TopicsBefore(o))
 	lag := was.Windows.LagMS(was.Layout)
 	if now.Windows.LagMS(now.Layout) < lag {
 		e.Lag.MS = max(e.Lag.MS, lag)
@@ -29,7 +30,7 @@ func (s *Succession) continueLag(o *ManifestOperator, e *Entry) {
 		e.Lag.GraceMS = grace
 		e.Lag.Closed = at - grace
 	}
-	first, second := now.joinTerms().AddsUnmatched(was.joinTerms())
+	first, second := joinTerms(now).AddsUnmatched(joinTerms(was))
 	if keepsWindows && first {
 		e.Lag.FirstUnmatched = at - lag
 	}
@@ -39,8 +40,8 @@ func (s *Succession) continueLag(o *ManifestOperator, e *Entry) {
 }
 
 // keepsWindowsBehind reports whether the previous program has windows downstream of a store that the deploy doesn't rebuild.
-func (s *Succession) keepsWindowsBehind(was *ManifestStore) bool {
-	return slices.ContainsFunc(s.old.behind(was.Operator), func(later *ManifestOperator) bool {
+func (s *Succession) keepsWindowsBehind(was *manifest.Store) bool {
+	return slices.ContainsFunc(s.old.Behind(was.Operator), func(later *manifest.Operator) bool {
 		return later.Name != was.Operator && later.Past == prop.InWindows && !s.isRebuilt(later.Store)
 	})
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
 
-func entryOf(t *testing.T, m *deploy.Manifest, place string) deploy.Entry {
+func entryOf(t *testing.T, m *manifest.Manifest, place string) manifest.Entry {
 	t.Helper()
-	i := slices.IndexFunc(m.Entries, func(e deploy.Entry) bool { return e.Place == place })
+	i := slices.IndexFunc(m.Entries, func(e manifest.Entry) bool { return e.Place == place })
 	if i < 0 {
 		t.Fatalf("the ledger has no %s: %+v", place, m.Entries)
 	}
@@ -31,7 +32,7 @@ type job struct {
 // history is an app whose manifest is encoded and decoded at each deploy.
 type history struct {
 	*testing.T
-	manifest *deploy.Manifest
+	manifest *manifest.Manifest
 	commits  deploy.Commits
 }
 
@@ -41,7 +42,7 @@ func launch(t *testing.T, first job) *history {
 	return h
 }
 
-func (h *history) describe(j job) *deploy.Manifest {
+func (h *history) describe(j job) *manifest.Manifest {
 	top := topology.New()
 	var all *topology.Stream[string, string]
 	for input := range strings.FieldsSeq(j.inputs) {
@@ -59,11 +60,11 @@ func (h *history) describe(j job) *deploy.Manifest {
 	if err != nil {
 		h.Fatal(err)
 	}
-	return deploy.NewManifest(plan.Open(built), "app", map[string]int32{"in": 1, "more": 1})
+	return manifest.New(plan.Open(built), "app", map[string]int32{"in": 1, "more": 1})
 }
 
 // start starts the app from scratch. saved is what a reset has left, or nil.
-func (h *history) start(j job, saved *deploy.Manifest) {
+func (h *history) start(j job, saved *manifest.Manifest) {
 	h.commits = deploy.Commits{}
 	h.manifest = h.describe(j)
 	h.manifest = deploy.NewChange(h.manifest.FirstPredecessor(saved), h.manifest).Succeed(nil).Manifest()
@@ -85,9 +86,9 @@ func (h *history) deploy(j job) {
 	}
 	encoded, err := compared.Change.Succeed(h.commits).Manifest().Encode()
 	if err == nil {
-		h.manifest, err = deploy.DecodeManifest(encoded)
+		h.manifest, err = manifest.Decode(encoded)
 	}
-	if err != nil || h.manifest.Structure() != compared.Program.Structure() {
+	if err != nil || deploy.Structure(h.manifest) != deploy.Structure(compared.Program) {
 		h.Fatalf("the manifest doesn't survive its encoding: %v", err)
 	}
 }
@@ -104,7 +105,7 @@ func TestLedgerFollowsAnInputThatLeavesAndReturns(t *testing.T) {
 	h.read("in", 10)
 	h.read("more", 40)
 	h.deploy(job{inputs: "in"})
-	if got := entryOf(t, h.manifest, "store n").Inputs; !slices.Equal(got, []deploy.Input{{Topic: "in"}, {Topic: "more", IsFormer: true}}) {
+	if got := entryOf(t, h.manifest, "store n").Inputs; !slices.Equal(got, []manifest.Input{{Topic: "in"}, {Topic: "more", IsFormer: true}}) {
 		t.Fatalf("the ledger is %+v", h.manifest.Ledger)
 	}
 	if got := h.compare(job{inputs: "in", version: 2}); got.Class != deploy.Rebuilt || !strings.Contains(got.String(), "without the removed topic more") {
@@ -112,7 +113,7 @@ func TestLedgerFollowsAnInputThatLeavesAndReturns(t *testing.T) {
 	}
 
 	h.deploy(job{inputs: "in more"})
-	if got := entryOf(t, h.manifest, "store n").Inputs; !slices.Equal(got, []deploy.Input{{Topic: "in"}, {Topic: "more"}}) {
+	if got := entryOf(t, h.manifest, "store n").Inputs; !slices.Equal(got, []manifest.Input{{Topic: "in"}, {Topic: "more"}}) {
 		t.Fatalf("the ledger is %+v", h.manifest.Ledger)
 	}
 	if entryOf(t, h.manifest, "store n").BeganLate {
@@ -130,7 +131,7 @@ func TestLedgerKeepsAReplacedStoreUntilItIsPruned(t *testing.T) {
 	h.deploy(job{inputs: "in", version: 2})
 	m := h.manifest
 	end := entryOf(t, m, "store "+m.RetiredStores[0].Name).End
-	if !reflect.DeepEqual(m.Ledger, before) || end != deploy.AtLastCut || !reflect.DeepEqual(m.LastCut, deploy.Cut{"in": {10}}) {
+	if !reflect.DeepEqual(m.Ledger, before) || end != manifest.AtLastCut || !reflect.DeepEqual(m.LastCut, manifest.Cut{"in": {10}}) {
 		t.Fatalf("after a restart, the ledger is %+v", m.Ledger)
 	}
 	unused := m.UnusedTopics()
@@ -144,7 +145,7 @@ func TestOutputResumesOnlyWhereItEnded(t *testing.T) {
 	with := job{inputs: "in", outputs: "out"}
 	without := job{inputs: "in"}
 	move := func(h *history) { // the copy has only unread records
-		h.manifest.Translate(map[string]deploy.TopicCopy{"in": {}})
+		h.manifest.Translate(map[string]manifest.TopicCopy{"in": {}})
 		h.read("in", 0)
 	}
 	for name, c := range map[string]struct {
@@ -190,7 +191,7 @@ func TestOnlyTheLastRetiredStoreContinues(t *testing.T) {
 	third := deployAt(t, 20, second, counting(t, []string{"kept"})).Program
 
 	undone := deployAt(t, 20, third, counting(t, []string{"other", "kept"})).Program
-	if e := entryOf(t, undone, "store n"); e.End != deploy.Forgotten {
+	if e := entryOf(t, undone, "store n"); e.End != manifest.Forgotten {
 		t.Errorf("the ledger still knows where store n has ended: %+v", e)
 	}
 	undoneTwice := deployAt(t, 20, undone, counting(t, []string{"n", "other", "kept"}))
@@ -200,7 +201,7 @@ func TestOnlyTheLastRetiredStoreContinues(t *testing.T) {
 }
 
 func TestLedgerOfLeat02IsConverted(t *testing.T) {
-	m, err := deploy.DecodeManifest([]byte(`{"format": 3, "app": "app", "ledger": {
+	m, err := manifest.Decode([]byte(`{"format": 3, "app": "app", "ledger": {
 		"cuts": {"1": {"in": [10]}, "2": {"in": [20]}, "3": {"more": [5]}},
 		"entries": [
 			{"place": "store caught-up", "rebuilt": "all", "generation": 3, "missed_until": -1,
@@ -211,18 +212,18 @@ func TestLedgerOfLeat02IsConverted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := deploy.Ledger{LastCut: deploy.Cut{"in": {20}}, Entries: []deploy.Entry{
-		{Place: "store caught-up", MissedUntil: plan.NoTime, Rebuilt: deploy.SomeRecords, Generation: 3},
-		{Place: "store first", MissedUntil: plan.NoTime, End: deploy.Forgotten},
-		{Place: "store kept", MissedUntil: plan.NoTime, BeganLate: true, Inputs: []deploy.Input{{Topic: "in"}, {Topic: "more", IsFormer: true}}},
-		{Place: "store last", MissedUntil: plan.NoTime, End: deploy.AtLastCut},
+	want := manifest.Ledger{LastCut: manifest.Cut{"in": {20}}, Entries: []manifest.Entry{
+		{Place: "store caught-up", MissedUntil: plan.NoTime, Rebuilt: manifest.SomeRecords, Generation: 3},
+		{Place: "store first", MissedUntil: plan.NoTime, End: manifest.Forgotten},
+		{Place: "store kept", MissedUntil: plan.NoTime, BeganLate: true, Inputs: []manifest.Input{{Topic: "in"}, {Topic: "more", IsFormer: true}}},
+		{Place: "store last", MissedUntil: plan.NoTime, End: manifest.AtLastCut},
 	}}
 	if !reflect.DeepEqual(m.Ledger, want) {
 		t.Errorf("the ledger is %+v", m.Ledger)
 	}
 	encoded, err := m.Encode()
 	if err == nil {
-		m, err = deploy.DecodeManifest(encoded)
+		m, err = manifest.Decode(encoded)
 	}
 	if err != nil || !reflect.DeepEqual(m.Ledger, want) {
 		t.Errorf("after another start, the ledger is %+v: %v", m, err)
@@ -238,9 +239,9 @@ func TestNoRollbackIsPlannedToMissingStores(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	running := deploy.NewManifest(plan.Open(built), "app", nil)
+	running := manifest.New(plan.Open(built), "app", nil)
 	running.Forget(func(topic string) bool { return !strings.HasSuffix(topic, "-changelog") })
-	compared := deploy.NewComparison(running, deploy.NewManifest(plan.Open(built), "app", nil), &deploy.History{Commits: deploy.Commits{}})
+	compared := deploy.NewComparison(running, manifest.New(plan.Open(built), "app", nil), &deploy.History{Commits: deploy.Commits{}})
 	compared.JudgeRollback(nil)
 	if text := compared.String(); strings.Contains(text, deploy.Irreversible) {
 		t.Error(text)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // ignoredLoadFirst refuses a deploy that adds LoadFirst to an input that the app has already read, because the option
@@ -21,8 +22,8 @@ func (c *comparison) ignoredLoadFirst() {
 }
 
 // addsLoadFirst reports whether the deploy adds LoadFirst to one of the previous program's inputs.
-func (c *Change) addsLoadFirst(input ManifestTopic) bool {
-	was := c.old.topic(input)
+func (c *Change) addsLoadFirst(input manifest.Topic) bool {
+	was := c.old.SameTopic(input)
 	return input.LoadFirst && was != nil && !was.LoadFirst && !c.isRecreated(input.Topic, "source")
 }
 

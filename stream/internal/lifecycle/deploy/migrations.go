@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/shape"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file decides what a topology.Migrate option means for a deploy.
@@ -21,8 +22,8 @@ import (
 // If f has changed the type, the third program can't be mistaken for the first, and keeps the store too.
 
 // storedContents describes a store's rows, numbering their versions as the new program does.
-func (c *Change) storedContents(was, now *ManifestStore) contents {
-	stored := was.contents()
+func (c *Change) storedContents(was, now *manifest.Store) contents {
+	stored := storeContents(was)
 	stored.types = slices.Clone(was.Types)
 	for i, t := range was.Types {
 		wanted := findFunc(now.Types, func(other plan.StoredType) bool { return other.Role == t.Role })
@@ -36,11 +37,11 @@ func (c *Change) storedContents(was, now *ManifestStore) contents {
 }
 
 // storedVersion returns the number that the new program uses for the values that the previous one has written.
-func (c *Change) storedVersion(was, now *ManifestStore, written, wanted plan.StoredType) int {
+func (c *Change) storedVersion(was, now *manifest.Store, written, wanted plan.StoredType) int {
 	declaring := now.Name
-	if o := find(c.new.Operators, now.Operator); o != nil && c.old.anyStore(o.CopyOf) != nil {
+	if o := c.new.Operator(now.Operator); o != nil && c.old.AnyStore(o.CopyOf) != nil {
 		declaring = o.CopyOf
-		was = c.old.anyStore(o.CopyOf)
+		was = c.old.AnyStore(o.CopyOf)
 	}
 	number := written.Current().Number
 	if !wanted.Uniform {
@@ -54,9 +55,9 @@ func (c *Change) storedVersion(was, now *ManifestStore, written, wanted plan.Sto
 	returnsToOption := was.Migrated == newest && (c.restatesVersion(declaring) || isOnlyResultOf(wanted, written))
 	isMidway := oldest < was.Migrated && was.Migrated < newest
 	switch {
-	case was.lastMigration() == 0 && (returnsToOption || isMidway):
+	case lastMigration(was) == 0 && (returnsToOption || isMidway):
 		return was.Migrated
-	case number < oldest && oldest <= max(was.Migrated, was.declaredVersion()):
+	case number < oldest && oldest <= max(was.Migrated, declaredVersion(was)):
 		return oldest
 	}
 	return number
@@ -65,13 +66,13 @@ func (c *Change) storedVersion(was, now *ManifestStore, written, wanted plan.Sto
 // isOnlyResultOf reports whether plain is the type to which some migrations lead, and differs from all of their earlier types.
 func isOnlyResultOf(migrated, plain plan.StoredType) bool {
 	isPlain := func(v plan.TypeVersion) bool {
-		return encoding(v.Serde) == encoding(plain.Current().Serde) && len(shape.Compare(v.Shape, plain.Current().Shape, false)) == 0
+		return manifest.Encoding(v.Serde) == manifest.Encoding(plain.Current().Serde) && len(shape.Compare(v.Shape, plain.Current().Shape, false)) == 0
 	}
 	return slices.IndexFunc(migrated.Versions, isPlain) == len(migrated.Versions)-1
 }
 
 // lastMigration returns the highest version in the store's Migrate options, or 0.
-func (s *ManifestStore) lastMigration() (version int) {
+func lastMigration(s *manifest.Store) (version int) {
 	for _, t := range s.Types {
 		if t.HasMigrations() {
 			version = max(version, t.Current().Number)
@@ -81,79 +82,79 @@ func (s *ManifestStore) lastMigration() (version int) {
 }
 
 // declaredVersion returns the topology.Version of the store's own operator.
-func (s *ManifestStore) declaredVersion() int {
+func declaredVersion(s *manifest.Store) int {
 	version := 1
-	for _, v := range s.ownVersions() {
+	for _, v := range ownVersions(s) {
 		version = max(version, v.Number)
 	}
 	return version
 }
 
 // nextMigration returns the version for a Migrate option that converts the store's present rows.
-func (s *ManifestStore) nextMigration() int {
-	if s.Permanent || s.lastMigration() > 0 {
-		return max(1, s.lastMigration()) + 1
+func nextMigration(s *manifest.Store) int {
+	if s.Permanent || lastMigration(s) > 0 {
+		return max(1, lastMigration(s)) + 1
 	}
-	return max(s.Migrated, s.declaredVersion()) + 1
+	return max(s.Migrated, declaredVersion(s)) + 1
 }
 
 // restatesVersion reports whether a store's Version has changed only because it replaces a Migrate option, or is replaced by one.
 func (c *Change) restatesVersion(store string) bool {
-	was := c.old.anyStore(store)
-	now := find(c.new.Stores, store)
+	was := c.old.AnyStore(store)
+	now := c.new.Store(store)
 	if was == nil || now == nil {
 		return false
 	}
-	before := was.declaredVersion()
-	after := now.declaredVersion()
+	before := declaredVersion(was)
+	after := declaredVersion(now)
 	if after > before {
-		o := find(c.new.Operators, now.Operator)
-		return o != nil && o.VersionPast == plan.Exactly && now.lastMigration() == 0 && after == was.lastMigration()
+		o := c.new.Operator(now.Operator)
+		return o != nil && o.VersionPast == plan.Exactly && lastMigration(now) == 0 && after == lastMigration(was)
 	}
-	added := now.lastMigration()
-	if after == before || added <= was.lastMigration() {
+	added := lastMigration(now)
+	if after == before || added <= lastMigration(was) {
 		return false
 	}
 	return added > before || (added == before && added == was.Migrated)
 }
 
 // withoutRestated returns the versions that can make a store outdated.
-func (c *Change) withoutRestated(versions []Version) []Version {
-	return slices.DeleteFunc(slices.Clone(versions), func(v Version) bool { return c.restatesVersion(v.Of) })
+func (c *Change) withoutRestated(versions []manifest.Version) []manifest.Version {
+	return slices.DeleteFunc(slices.Clone(versions), func(v manifest.Version) bool { return c.restatesVersion(v.Of) })
 }
 
 // migrates reports whether the deploy converts some of a store's values to a later version. was may be nil.
-func (c *Change) migrates(was, now *ManifestStore) bool {
+func (c *Change) migrates(was, now *manifest.Store) bool {
 	return was != nil && raisesVersion(c.storedContents(was, now).types, now.Types)
 }
 
 // rewrites reports whether a store that the deploy keeps needs a new changelog for its migrations. Leat 0.1 converted values
 // as it read them, so its stores need that once even without a new migration. Leat 0.2 has rewritten only the stores that
 // it has run, so a retired store can still mix versions.
-func (c *Change) rewrites(was, now *ManifestStore) bool {
+func (c *Change) rewrites(was, now *manifest.Store) bool {
 	isUniform := func(t plan.StoredType) bool { return t.Uniform }
 	if was == nil || !now.IsReplaceable() || !slices.ContainsFunc(now.Types, isUniform) {
 		return false
 	}
-	return was.hasTags() || c.migrates(was, now)
+	return hasTags(was) || c.migrates(was, now)
 }
 
-func (s *ManifestStore) hasTags() bool { return slices.ContainsFunc(s.Types, plan.StoredType.HasTags) }
+func hasTags(s *manifest.Store) bool { return slices.ContainsFunc(s.Types, plan.StoredType.HasTags) }
 
 // definitions returns the previous and the new definition of an operator's store. Either may be nil.
-func (c *Change) definitions(o *ManifestOperator) (was, now *ManifestStore) {
-	return c.old.anyStore(o.Store), find(c.new.Stores, o.Store)
+func (c *Change) definitions(o *manifest.Operator) (was, now *manifest.Store) {
+	return c.old.AnyStore(o.Store), c.new.Store(o.Store)
 }
 
 // holdsValues reports whether a store's rows can contain or add up the values that it receives.
-func (s *ManifestStore) holdsValues() bool {
+func holdsValues(s *manifest.Store) bool {
 	return s.Fold != "count" && slices.ContainsFunc(s.Types, func(t plan.StoredType) bool { return !t.Key })
 }
 
 // migratedTableBefore returns a migrated table whose values reach an operator, or nil.
-func (c *comparison) migratedTableBefore(o *ManifestOperator) *ManifestOperator {
-	for _, from := range c.new.sendersUntil(slices.Concat(c.new.writersOf(o)...), (*ManifestOperator).hasRows) {
-		isTable := from.hasRows() || from.Emits == prop.Changes
+func (c *comparison) migratedTableBefore(o *manifest.Operator) *manifest.Operator {
+	for _, from := range c.new.SendersUntil(slices.Concat(c.new.WritersOf(o)...), (*manifest.Operator).HasRows) {
+		isTable := from.HasRows() || from.Emits == prop.Changes
 		if isTable && c.migrates(c.definitions(from)) && c.whyOutdated(from) == "" {
 			return from
 		}
@@ -162,10 +163,10 @@ func (c *comparison) migratedTableBefore(o *ManifestOperator) *ManifestOperator 
 }
 
 // whyMixed explains how a kept store would mix values from before and after another store's migration, or returns "".
-func (c *comparison) whyMixed(o *ManifestOperator) string {
+func (c *comparison) whyMixed(o *manifest.Operator) string {
 	was, now := c.definitions(o)
 	table := c.migratedTableBefore(o)
-	if table == nil || !now.holdsValues() || c.migrates(was, now) {
+	if table == nil || !holdsValues(now) || c.migrates(was, now) {
 		return ""
 	}
 	return fmt.Sprintf("it is computed from store %q, which is migrated", table.Store)
@@ -173,11 +174,11 @@ func (c *comparison) whyMixed(o *ManifestOperator) string {
 
 // checkMigratedCopy checks that the rebuild can recompute a scratch copy of a store while it migrates the real one. A derived
 // table must agree with the converted rows instead. And the copy has another name, so its windows couldn't follow the app's.
-func (c *comparison) checkMigratedCopy(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
+func (c *comparison) checkMigratedCopy(o *manifest.Operator, rebuilt []*manifest.Operator) obstacle {
 	if slices.Contains(rebuilt, o) || !c.rewrites(c.definitions(o)) || c.isRecomputed(o) {
 		return obstacle{}
 	}
-	if o.Windows == nil && !overlaps(c.new.beginTogether(o), rebuilt) {
+	if o.Windows == nil && !overlaps(beginTogether(c.new, o), rebuilt) {
 		return obstacle{}
 	}
 	return because("store %q is migrated in the same deploy", o.Store).
@@ -187,10 +188,10 @@ func (c *comparison) checkMigratedCopy(o *ManifestOperator, rebuilt []*ManifestO
 // checkUnconverted checks that no kept store would receive waiting records that a table has emitted before its migration.
 func (r route) checkUnconverted() obstacle {
 	table := r.migratedTableBefore(r.now.operators[0])
-	if table == nil || r.place.Store != nil || !slices.ContainsFunc(r.keptReaders(r.now), (*ManifestOperator).hasState) {
+	if table == nil || r.place.Store != nil || !slices.ContainsFunc(r.keptReaders(r.now), (*manifest.Operator).HasState) {
 		return obstacle{}
 	}
-	if raisesVersion(r.old.anyRepartition(r.place.Topic).Types, find(r.new.Repartitions, r.place.Topic).Types) {
+	if raisesVersion(r.old.AnyRepartition(r.place.Topic).Types, r.new.Repartition(r.place.Topic).Types) {
 		return obstacle{}
 	}
 	return because("its records are from before the migration of store %q", table.Store)
@@ -198,20 +199,20 @@ func (r route) checkUnconverted() obstacle {
 
 // migratedRows is [Change.outdatedRows] for a table that is migrated. The table keeps its keys, so an output that
 // appends has nothing to delete, and just continues.
-func (c *Change) migratedRows(table, sink *ManifestOperator, was *ManifestStore) (previous *ManifestStore, needsAllRows bool) {
+func (c *Change) migratedRows(table, sink *manifest.Operator, was *manifest.Store) (previous *manifest.Store, needsAllRows bool) {
 	switch {
 	case sink.AppendOnly:
 		return nil, false
-	case was.hasTags() && !raisesVersion(was.Types, find(c.new.Stores, table.Store).Types) && slices.ContainsFunc(c.new.pathTo(sink), (*ManifestOperator).makesWait):
+	case hasTags(was) && !raisesVersion(was.Types, c.new.Store(table.Store).Types) && slices.ContainsFunc(pathTo(c.new, sink), makesWait):
 		return nil, false // the correction might be impossible, and an unchanged program from Leat 0.1 must not be refused
-	case was.hasTags(), was.isVersioned(), !c.isReplaced(table.Store): // the stored bytes can't be compared
-		return nil, !c.new.needsEveryUpdate(sink)
+	case hasTags(was), was.IsVersioned(), !c.isReplaced(table.Store): // the stored bytes can't be compared
+		return nil, !needsEveryUpdate(c.new, sink)
 	}
 	return was, false
 }
 
 // migrated explains the decision to migrate a store.
-func (c *comparison) migrated(d *Decision, o *ManifestOperator) {
+func (c *comparison) migrated(d *Decision, o *manifest.Operator) {
 	was, now := c.definitions(o)
 	if !c.migrates(was, now) {
 		d.Why = clauses(d.Why, "the migration that Leat 0.1 has begun is completed")
@@ -219,19 +220,19 @@ func (c *comparison) migrated(d *Decision, o *ManifestOperator) {
 	}
 	c.kept(d, was, now)
 	d.Why = clauses(d.Why, c.effects(o))
-	if f := c.old.entry(storePlace(o.Store)).Verified; f != nil && (f.Skipped > 0 || f.lacksAcceptedRecords()) {
+	if f := c.old.Entry(manifest.StorePlace(o.Store)).Verified; f != nil && (f.Skipped > 0 || lacksAcceptedRecords(f)) {
 		d.Why += "; its rows lack the records that failed in their last rollback or rebuild; if this program can read those, " +
 			"replace the Migrate with a topology.Version to rebuild the store from its input"
 	}
 }
 
-// migratedVersion returns [ManifestStore.Migrated] for the rows that a store will have after the deploy.
-func (c *Change) migratedVersion(now *ManifestStore) int {
+// migratedVersion returns [manifest.Store.Migrated] for the rows that a store will have after the deploy.
+func (c *Change) migratedVersion(now *manifest.Store) int {
 	switch {
 	case c.isCaughtUp(now.Name):
-		return c.old.storeOfPrevious(now.Name).Migrated
+		return storeOfPrevious(c.old, now.Name).Migrated
 	case c.discardsRows(now.Name):
-		return now.lastMigration()
+		return lastMigration(now)
 	}
 	return now.Migrated
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // MorePartitions lists a user's options when a topic's partition count changes and state depends on it. All messages
@@ -30,21 +30,21 @@ type MorePartitions struct {
 	Repartition bool
 }
 
-// MorePartitions returns the user's options when a topic's partition count changes. from is the old count, and to is
+// NewMorePartitions returns the user's options when a topic's partition count changes. from is the old count, and to is
 // the new one.
-func (d *Description) MorePartitions(topic string, from, to int32) MorePartitions {
-	more := MorePartitions{app: d.App, from: from, to: to, Repartition: true}
-	for _, e := range d.Entities {
+func NewMorePartitions(m *manifest.Manifest, topic string, from, to int32) MorePartitions {
+	more := MorePartitions{app: m.App, from: from, to: to, Repartition: true}
+	for _, e := range m.Entities {
 		if e.IsPartitionedLike(topic) && to > from {
 			// The new count must be a multiple of the old one. The entity owns its topics, so the rescale can round up.
-			return MorePartitions{app: d.App, from: from, to: plan.RoundUpPartitions(from, to), Entity: e.Name}
+			return MorePartitions{app: m.App, from: from, to: plan.RoundUpPartitions(from, to), Entity: e.Name}
 		}
 	}
-	more.hasEvents = d.ReadsEvents(topic)
+	more.hasEvents = m.ReadsEvents(topic)
 	if to < from || to%from != 0 {
 		more.NoRescale = fmt.Sprintf("%d is not a multiple of %d", to, from)
 	}
-	for _, s := range d.Stores {
+	for _, s := range m.Stores {
 		if !slices.Contains(s.Sources, topic) && s.Changelog != topic {
 			continue
 		}
@@ -53,19 +53,13 @@ func (d *Description) MorePartitions(topic string, from, to int32) MorePartition
 		if s.Immovable {
 			more.NoRescale = fmt.Sprintf("store %q does not declare which partitions its rows belong to", s.Name)
 		}
-		for _, input := range d.InputTopics() {
+		for _, input := range m.InputTopics() {
 			if input != topic && slices.Contains(s.Sources, input) && !slices.Contains(more.others, input) {
 				more.others = append(more.others, input)
 			}
 		}
 	}
 	return more
-}
-
-// ReadsEvents reports whether a topic is an input with the events of an entity.
-func (d *Description) ReadsEvents(topic string) bool {
-	input := d.Input(topic)
-	return input != nil && entityinfo.IsEventTopic(topic, input.Value)
 }
 
 // Rescale returns the instructions for a rescale. Call it only if NoRescale is "".
@@ -99,28 +93,19 @@ func (more MorePartitions) Afterwards() string {
 	return "a rescale cannot move the state, because " + more.NoRescale + ": " + reset
 }
 
-// ReadsUsersTopic reports whether a topic is an input or a global table, and belongs to neither a source nor an entity. m may be nil.
-func (m *Manifest) ReadsUsersTopic(topic string) bool {
-	if m == nil || m.ReadsEvents(topic) || entityinfo.Commands.IsOfAny(m.Entities, topic) {
-		return false
-	}
-	input := m.Input(topic)
-	return (input != nil && input.Feed == "") || slices.Contains(m.Globals, topic)
-}
-
 // UndeleteAdvice says how to get a deleted input back.
 func UndeleteAdvice(topic string) string {
 	return fmt.Sprintf("topic %s was deleted after the app's last start: if the cluster has a backup, undo that with `leat backup copy URL %[1]s %[1]s`", topic)
 }
 
 // grownInput returns the choices for a store whose partition count has changed.
-func (c *Change) grownInput(was, now *ManifestStore) (choices []Choice) {
+func (c *Change) grownInput(was, now *manifest.Store) (choices []Choice) {
 	for _, t := range c.new.Topics {
 		if t.Role == "source" && slices.Contains(now.Sources, t.Topic) && t.Partitions == now.Partitions {
 			if c.isRecreated(t.Topic, "source") && c.old.ReadsUsersTopic(t.Topic) {
 				choices = append(choices, Manual("%s", UndeleteAdvice(t.Topic)).Keeping())
 			}
-			advice := c.new.MorePartitions(t.Topic, was.Partitions, now.Partitions).Afterwards()
+			advice := NewMorePartitions(c.new, t.Topic, was.Partitions, now.Partitions).Afterwards()
 			return append(choices, Manual("%s", advice).To("follow the new partition count of topic "+t.Topic, KeepsData))
 		}
 	}
@@ -134,7 +119,7 @@ func (c *Change) grownInput(was, now *ManifestStore) (choices []Choice) {
 
 // resizedRepartition returns the choices for a repartition topic whose partition count would change.
 func (c *Change) resizedRepartition(topic string, from, to int32) (choices []Choice) {
-	more := c.new.MorePartitions(topic, from, to)
+	more := NewMorePartitions(c.new, topic, from, to)
 	if more.NoRescale == "" && !more.Permanent {
 		choices = append(choices, Manual("%s", more.Rescale()).Keeping())
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // A record waiting in a store, such as a Delay's, has passed the upstream operators but not the downstream ones. If a
@@ -17,31 +18,33 @@ import (
 // A drain doesn't empty such a store, so this file detects operators that change sides. Adding or removing an
 // operator is safe: the change simply applies to the records that haven't reached that point yet.
 
-// passage is a [Place] as one plan sees it, represented by the operators that release its waiting records. There can
+// passage is a [manifest.WaitingPlace] as one plan sees it, represented by the operators that release its waiting records. There can
 // be several only if processors share a store of timers.
 type passage struct {
-	*Description
-	operators []*ManifestOperator
+	*manifest.Manifest
+	operators []*manifest.Operator
 }
 
-// passageOf looks up a place, which may come from another program. If d lacks it, the result has no
+// passageOf looks up a place, which may come from another program. If m lacks it, the result has no
 // operators.
-func (d *Description) passageOf(p Place) passage {
-	found := passage{Description: d}
-	found.operators = d.where(func(o *ManifestOperator) bool {
+func passageOf(m *manifest.Manifest, p manifest.WaitingPlace) passage {
+	found := passage{Manifest: m}
+	found.operators = m.Where(func(o *manifest.Operator) bool {
 		if p.Store == nil {
-			return o.Role == prop.Repartition && d.topicOf(*o) == p.Topic
+			return o.Role == prop.Repartition && m.TopicOf(*o) == p.Topic
 		}
 		return o.Store == p.Store.Name
 	})
 	if len(found.operators) > 0 && found.operators[0].Role == prop.Store {
-		found.operators = d.users(found.operators[0].Name)
+		found.operators = m.Users(found.operators[0].Name)
 	}
 	return found
 }
 
 // inputs returns the input topics whose records can wait in the place.
-func (p passage) inputs() []string { return p.feedOf(namesOf(p.operators)...).topics }
+func (p passage) inputs() []string {
+	return feedOf(p.Manifest, manifest.NamesOf(p.operators)...).topics
+}
 
 // aggregates reports whether the place holds aggregates rather than the original records.
 func (p passage) aggregates() bool {
@@ -54,17 +57,17 @@ func (c *comparison) movedOperators() {
 	if reflect.DeepEqual(c.old.Operators, c.new.Operators) {
 		return
 	}
-	for _, p := range c.old.Places() {
-		isDrained := p.Drains() && !p.isPermanent() // recordsInFlight checks the places that a drain empties
+	for _, p := range c.old.WaitingPlaces() {
+		isDrained := p.Drains() && !p.IsPermanent() // recordsInFlight checks the places that a drain empties
 		if isDrained || c.discardsRows(p.Store.Name) {
 			continue
 		}
-		was, now := c.old.passageOf(p), c.new.passageOf(p)
+		was, now := passageOf(c.old, p), passageOf(c.new, p)
 		if was.operators == nil || now.operators == nil {
 			continue
 		}
 		c.addedLookups(p, was, now)
-		found := cmp.Or(now.checkRoutes(was, func(string) bool { return true }), checkSides(was.nearestFunctions(&c.new.Description), now.nearestFunctions(&c.old.Description)))
+		found := cmp.Or(now.checkRoutes(was, func(string) bool { return true }), checkSides(was.nearestFunctions(c.new), now.nearestFunctions(c.old)))
 		if found.why != "" {
 			c.needsEmpty(p, now.operators[0].Name, found)
 		}
@@ -75,11 +78,11 @@ func (c *comparison) movedOperators() {
 // 12:00 waits in a Delay, and the deploy happens at 12:40. The table no longer has the row from 12:00, so the record
 // joins against a newer row. The deploy is still allowed, because only records that are already waiting are affected,
 // and some stores never become empty.
-func (c *comparison) addedLookups(p Place, was, now passage) {
+func (c *comparison) addedLookups(p manifest.WaitingPlace, was, now passage) {
 	previous := was.tablesLookedUp()
 	for _, table := range now.tablesLookedUp() {
-		kept := find(c.old.Stores, table)
-		if kept != nil && !kept.isVersioned() && !slices.Contains(previous, table) {
+		kept := c.old.Store(table)
+		if kept != nil && !kept.IsVersioned() && !slices.Contains(previous, table) {
 			what := fmt.Sprintf("records that are already waiting in %v may join against newer rows of store %q, because that lookup is new", p, table)
 			c.add(New, now.operators[0].Name, "", what, "")
 		}
@@ -88,8 +91,8 @@ func (c *comparison) addedLookups(p Place, was, now passage) {
 
 // tablesLookedUp returns the stores that are looked up downstream of the passage. A copy counts as its original.
 func (p passage) tablesLookedUp() (tables []string) {
-	for _, store := range p.lookedUpBy(p.downstream()...) {
-		table := findFunc(p.Operators, func(o ManifestOperator) bool { return o.Store == store })
+	for _, store := range lookedUpBy(p.Manifest, p.downstream()...) {
+		table := findFunc(p.Operators, func(o manifest.Operator) bool { return o.Store == store })
 		tables = append(tables, cmp.Or(table.CopyOf, store))
 	}
 	slices.Sort(tables)
@@ -97,15 +100,15 @@ func (p passage) tablesLookedUp() (tables []string) {
 }
 
 // lookedUpBy returns the stores that some operators look up.
-func (d *Description) lookedUpBy(operators ...*ManifestOperator) (tables []string) {
+func lookedUpBy(m *manifest.Manifest, operators ...*manifest.Operator) (tables []string) {
 	for _, o := range operators {
-		tables = append(tables, d.feedOf(o.Inputs[len(o.senders()):]...).tables...)
+		tables = append(tables, feedOf(m, o.Inputs[len(o.Senders()):]...).tables...)
 	}
 	return tables
 }
 
 // needsEmpty adds a difference that is safe only if no records are waiting in p.
-func (c *comparison) needsEmpty(p Place, operator string, o obstacle) {
+func (c *comparison) needsEmpty(p manifest.WaitingPlace, operator string, o obstacle) {
 	c.found = append(c.found, Difference{
 		Class: Safe, Reason: MovedOperator, Operator: operator, Topics: []string{p.Topic}, forgetsWaiting: true, instead: o.choices(),
 		What: fmt.Sprintf("%v must be empty, because %s", p, o.why), Do: mustFinishWaiting,
@@ -119,7 +122,7 @@ func (c *comparison) needsEmpty(p Place, operator string, o obstacle) {
 // a move changes both.
 func (p passage) checkRoutes(was passage, matters func(place string) bool) obstacle {
 	for _, topic := range was.inputs() {
-		if !p.aggregates() && !slices.Contains(p.inputs(), topic) && lacks(was.placesFedBy(topic), p.placesFedBy(topic)) {
+		if !p.aggregates() && !slices.Contains(p.inputs(), topic) && lacks(placesFedBy(was.Manifest, topic), placesFedBy(p.Manifest, topic)) {
 			return because("the records of topic %s now take a different route, which the waiting records would miss", topic).
 				unless("keep the previous route until the waiting records have been processed")
 		}
@@ -139,17 +142,17 @@ func (p passage) checkRoutes(was passage, matters func(place string) bool) obsta
 }
 
 // placesFedBy returns the stores and topics that the records of an input topic reach.
-func (d *Description) placesFedBy(topic string) (places []string) {
-	for _, source := range d.sourcesOf(topic) {
-		places = append(places, d.placesBehind(source.Name)...)
+func placesFedBy(m *manifest.Manifest, topic string) (places []string) {
+	for _, source := range m.SourcesOf(topic) {
+		places = append(places, placesBehind(m, source.Name)...)
 	}
 	return places
 }
 
 // placesBehind returns the stores and topics that belong to an operator or to any operator downstream of it.
-func (d *Description) placesBehind(operator string) (places []string) {
-	for _, o := range d.withStores(d.behind(operator)) {
-		if place := d.durablePlace(o); place != "" {
+func placesBehind(m *manifest.Manifest, operator string) (places []string) {
+	for _, o := range m.WithStores(m.Behind(operator)) {
+		if place := durablePlace(m, o); place != "" {
 			places = append(places, place)
 		}
 	}
@@ -157,11 +160,11 @@ func (d *Description) placesBehind(operator string) (places []string) {
 }
 
 // durablePlace identifies an operator's store, output or repartition topic, or returns "" if it has none.
-func (d *Description) durablePlace(o *ManifestOperator) string {
+func durablePlace(m *manifest.Manifest, o *manifest.Operator) string {
 	if o.Role == prop.Repartition {
-		return "topic " + d.topicOf(*o)
+		return "topic " + m.TopicOf(*o)
 	}
-	return d.place(o)
+	return m.PlaceOf(o)
 }
 
 // pathCount counts the paths to an operator that lead through a passage, and those that bypass it.
@@ -174,8 +177,8 @@ func (a pathCount) plus(b pathCount) pathCount {
 // paths counts the paths from the given input topics to every store and topic outside the passage.
 func (p passage) paths(topics []string) map[string]pathCount {
 	known := map[string]pathCount{}
-	var pathsTo func(o *ManifestOperator) pathCount
-	pathsTo = func(o *ManifestOperator) pathCount {
+	var pathsTo func(o *manifest.Operator) pathCount
+	pathsTo = func(o *manifest.Operator) pathCount {
 		n, ok := known[o.Name]
 		if ok {
 			return n
@@ -184,8 +187,8 @@ func (p passage) paths(topics []string) map[string]pathCount {
 		if o.Role == prop.Source && slices.Contains(topics, o.Topic) {
 			n.around = 1
 		}
-		for _, name := range slices.Concat(p.writersOf(o)...) {
-			if sender := find(p.Operators, name); sender != nil {
+		for _, name := range slices.Concat(p.WritersOf(o)...) {
+			if sender := p.Operator(name); sender != nil {
 				n = n.plus(pathsTo(sender))
 			}
 		}
@@ -197,8 +200,8 @@ func (p passage) paths(topics []string) map[string]pathCount {
 	}
 	byPlace := map[string]pathCount{}
 	for i := range p.Operators {
-		if o := &p.Operators[i]; p.durablePlace(o) != "" && !slices.Contains(p.operators, o) {
-			byPlace[p.durablePlace(o)] = byPlace[p.durablePlace(o)].plus(pathsTo(o))
+		if o := &p.Operators[i]; durablePlace(p.Manifest, o) != "" && !slices.Contains(p.operators, o) {
+			byPlace[durablePlace(p.Manifest, o)] = byPlace[durablePlace(p.Manifest, o)].plus(pathsTo(o))
 		}
 	}
 	return byPlace
@@ -216,13 +219,13 @@ type sides struct {
 type function struct{ name, KindLabel, lookups string }
 
 // sidesOf sorts the functions among some operators by their side of the passage.
-func (p passage) sidesOf(operators []*ManifestOperator) (s sides) {
+func (p passage) sidesOf(operators []*manifest.Operator) (s sides) {
 	s.areUnlike = p.aggregates()
 	downstream := p.downstream()
 	for _, o := range operators {
-		f := function{name: o.chosenName(), KindLabel: o.KindLabel, lookups: fmt.Sprint(p.lookedUpBy(o))}
+		f := function{name: chosenName(o), KindLabel: o.KindLabel, lookups: fmt.Sprint(lookedUpBy(p.Manifest, o))}
 		switch {
-		case !o.isFunction() || slices.Contains(p.operators, o):
+		case !o.IsFunction() || slices.Contains(p.operators, o):
 		case slices.Contains(downstream, o):
 			s.downstream = append(s.downstream, f)
 		default:
@@ -268,27 +271,22 @@ func hasMore(list, other []function) bool {
 
 // nearestFunctions returns the functions around the passage, as far as the nearest table, aggregation or stream join. It
 // omits those that feed no store or topic common to both plans.
-func (p passage) nearestFunctions(other *Description) sides {
-	computes := func(o *ManifestOperator) bool { return o.hasState() && !slices.Contains(p.operators, o) }
-	upstream := p.sendersUntil(namesOf(p.operators), computes)
-	leading := p.leadingTo(other)
-	isUnused := func(o *ManifestOperator) bool { return !slices.Contains(leading, o) }
+func (p passage) nearestFunctions(other *manifest.Manifest) sides {
+	computes := func(o *manifest.Operator) bool { return o.HasState() && !slices.Contains(p.operators, o) }
+	upstream := p.SendersUntil(manifest.NamesOf(p.operators), computes)
+	leading := leadingTo(p.Manifest, other)
+	isUnused := func(o *manifest.Operator) bool { return !slices.Contains(leading, o) }
 	return p.sidesOf(slices.DeleteFunc(append(upstream, p.reachedUntil(computes)...), isUnused))
 }
 
-// leadingTo returns the operators that feed a store or topic common to d and other.
-func (d *Description) leadingTo(other *Description) []*ManifestOperator {
+// leadingTo returns the operators that feed a store or topic common to m and other.
+func leadingTo(m *manifest.Manifest, other *manifest.Manifest) []*manifest.Operator {
 	shared := map[string]bool{}
 	for i := range other.Operators {
-		shared[other.durablePlace(&other.Operators[i])] = true
+		shared[durablePlace(other, &other.Operators[i])] = true
 	}
-	return d.reaching(d.where(func(o *ManifestOperator) bool { return d.durablePlace(o) != "" && shared[d.durablePlace(o)] })...)
-}
-
-// onlyHolds reports whether the operator's store merely buffers records or updates to be emitted later.
-func (o *ManifestOperator) onlyHolds() bool {
-	return o.State == prop.Queue || o.Holds == prop.HoldsUpdates
+	return m.Reaching(m.Where(func(o *manifest.Operator) bool { return durablePlace(m, o) != "" && shared[durablePlace(m, o)] })...)
 }
 
 // makesWait reports whether the operator is a repartition or a queue.
-func (o *ManifestOperator) makesWait() bool { return o.Role == prop.Repartition || o.onlyHolds() }
+func makesWait(o *manifest.Operator) bool { return o.Role == prop.Repartition || o.OnlyHolds() }

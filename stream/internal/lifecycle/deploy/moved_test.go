@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -19,7 +20,7 @@ func TestLookupAddedAfterADelayIsPointedOut(t *testing.T) {
 	}
 	join := func(order, price string) string { return order + price }
 	anHourLater := func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Hour) }
-	program := func(laterLookups int) *deploy.Manifest {
+	program := func(laterLookups int) *manifest.Manifest {
 		top := topology.New()
 		prices := top.From(topic("prices")).ToTable("price")
 		orders := top.From(topic("orders")).JoinTable(prices, join).Delay("wait", anHourLater)
@@ -31,7 +32,7 @@ func TestLookupAddedAfterADelayIsPointedOut(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return deploy.NewManifest(plan.Open(built), "app", nil)
+		return manifest.New(plan.Open(built), "app", nil)
 	}
 	for lookups, want := range []bool{true, false} {
 		got := deploy.NewComparison(program(lookups), program(lookups+1), &deploy.History{})
@@ -42,7 +43,7 @@ func TestLookupAddedAfterADelayIsPointedOut(t *testing.T) {
 }
 
 func TestCallsMustFinishBeforeTheirKeysMove(t *testing.T) {
-	program := func(repartitions bool, partitions int32) *deploy.Manifest {
+	program := func(repartitions bool, partitions int32) *manifest.Manifest {
 		top := topology.New()
 		orders := top.From(topology.NewTopic("orders", serde.String, serde.String))
 		if repartitions {
@@ -54,11 +55,11 @@ func TestCallsMustFinishBeforeTheirKeysMove(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return deploy.NewManifest(plan.Open(built), "app", map[string]int32{"orders": partitions})
+		return manifest.New(plan.Open(built), "app", map[string]int32{"orders": partitions})
 	}
 	for _, test := range []struct {
 		name      string
-		old, new  *deploy.Manifest
+		old, new  *manifest.Manifest
 		mustDrain bool
 	}{
 		{"an added repartition", program(false, 2), program(true, 2), true},

@@ -4,9 +4,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Suppose that a deploy joins the orders with a table of regions, from a topic that the app has never read. The rebuild can't
@@ -25,7 +25,7 @@ func (c *comparison) isNewInput(topic string) bool {
 		return c.isUnreadInput(topic)
 	}
 	wasRescaled := func(commit checkpoint.Commit) bool { return commit.Checkpoint.Input.Split.To > 0 }
-	isAdded := func(table *ManifestOperator) bool { return find(c.old.Stores, table.Store) == nil }
+	isAdded := func(table *manifest.Operator) bool { return c.old.Store(table.Store) == nil }
 	return c.feedsOnlyTables(topic, isAdded) && !slices.ContainsFunc(c.history.Commits[topic], wasRescaled)
 }
 
@@ -40,27 +40,27 @@ func (c *comparison) isReturningInput(topic string) bool {
 }
 
 // feedsOnlyTables reports whether an input's records are needed for nothing but the latest rows of the accepted tables.
-func (c *Change) feedsOnlyTables(topic string, accepts func(table *ManifestOperator) bool) bool {
-	needsRecords := func(o *ManifestOperator) bool {
+func (c *Change) feedsOnlyTables(topic string, accepts func(table *manifest.Operator) bool) bool {
+	needsRecords := func(o *manifest.Operator) bool {
 		if o.Store == "" {
 			return o.Role == prop.Sink
 		}
 		return o.Past != prop.LatestRow || !accepts(o)
 	}
 	input := c.new.Input(topic)
-	isOwnOutput := c.new.hasPlace("topic "+topic) && !c.old.hasPlace("topic "+topic)
+	isOwnOutput := c.new.HasPlace("topic "+topic) && !c.old.HasPlace("topic "+topic)
 	hasEvents := (input.Feed != "" && !input.FillsTable) || c.new.ReadsEvents(topic)
 	isPlain := input.DisorderMS == 0 && !hasEvents && !isOwnOutput
-	return isPlain && !slices.ContainsFunc(c.new.withStores(c.new.reached(input.Operator, (*ManifestOperator).hasState)), needsRecords)
+	return isPlain && !slices.ContainsFunc(c.new.WithStores(c.new.Reached(input.Operator, (*manifest.Operator).HasState)), needsRecords)
 }
 
 // checkNewInput checks that the rebuild can read a source's topic on behalf of the app, if that is necessary. replayed lists the
 // operators that the rebuild runs.
-func (c *comparison) checkNewInput(source *ManifestOperator, rebuilt, replayed []*ManifestOperator) obstacle {
-	isFilled := func(table *ManifestOperator) bool { return slices.Contains(rebuilt, table) || c.isRecomputed(table) }
+func (c *comparison) checkNewInput(source *manifest.Operator, rebuilt, replayed []*manifest.Operator) obstacle {
+	isFilled := func(table *manifest.Operator) bool { return slices.Contains(rebuilt, table) || c.isRecomputed(table) }
 	isNew := c.isNewInput(source.Topic)
 	withholdsRecords := isNew && !c.feedsOnlyTables(source.Topic, isFilled)
-	joinsOutdatedRows := !isNew && c.isReturningInput(source.Topic) && c.new.isLookedUp(source, replayed)
+	joinsOutdatedRows := !isNew && c.isReturningInput(source.Topic) && isLookedUp(c.new, source, replayed)
 	if withholdsRecords || joinsOutdatedRows {
 		return because("the previous program didn't read topic %s", source.Topic)
 	}
@@ -68,9 +68,9 @@ func (c *comparison) checkNewInput(source *ManifestOperator, rebuilt, replayed [
 }
 
 // reloadedTables returns the re-added tables among some operators that will be rebuilt from their new inputs unless they catch up.
-func (c *comparison) reloadedTables(operators []*ManifestOperator) (tables []*ManifestOperator) {
+func (c *comparison) reloadedTables(operators []*manifest.Operator) (tables []*manifest.Operator) {
 	for _, o := range operators {
-		isAddedTable := o.Store != "" && o.Past == prop.LatestRow && find(c.old.Stores, o.Store) == nil
+		isAddedTable := o.Store != "" && o.Past == prop.LatestRow && c.old.Store(o.Store) == nil
 		if !isAddedTable || !c.needsReplay(o) {
 			continue
 		}
@@ -98,29 +98,12 @@ func (c *comparison) isNewSnapshot(topic string) bool {
 	return c.isUnreadInput(topic) && c.new.Input(topic).FillsTable
 }
 
-// Preload is the part of a new input that a rebuild has read.
-type Preload struct {
-	// TopicID is the topic's [ManifestTopic.ID].
-	TopicID string  `json:"topic_id,omitempty"`
-	Offsets []int64 `json:"offsets"`
-}
-
 // continuePreloads keeps the earlier preloads until the app's own offsets have replaced them.
 func (s *Succession) continuePreloads() {
 	for topic, p := range s.old.Preloads {
 		input := s.new.Input(topic)
 		if input != nil && input.ID == p.TopicID && s.commits.isBehind(topic, p.Offsets) {
-			s.new.Preloads = merged(s.new.Preloads, map[string]Preload{topic: p})
+			s.new.Preloads = merged(s.new.Preloads, map[string]manifest.Preload{topic: p})
 		}
 	}
-}
-
-// Preloaded returns the offsets at which the app stands in the new inputs of a rebuild, unless it has committed later ones.
-func (m *Manifest) Preloaded() (offsets plan.Offsets) {
-	for topic, p := range m.Preloads {
-		if p.TopicID == m.inputID(topic) {
-			offsets = merged(offsets, plan.Offsets{topic: p.Offsets})
-		}
-	}
-	return offsets
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // obstacle is a reason why some stores can't be rebuilt exactly. The zero value means that there is no obstacle.
@@ -21,7 +22,7 @@ type obstacle struct {
 	// isLoss is set if records or their fields are missing and nothing else is wrong, so that FromRetained would help.
 	isLoss bool
 	// loser is the operator that would lose history, or nil.
-	loser *ManifestOperator
+	loser *manifest.Operator
 }
 
 func because(format string, arguments ...any) obstacle {
@@ -49,20 +50,20 @@ func (o obstacle) choices() []Choice {
 }
 
 // rebuildToo returns the choice to rebuild a store that the deploy would otherwise keep.
-func (c *Change) rebuildToo(o *ManifestOperator) Choice {
+func (c *Change) rebuildToo(o *manifest.Operator) Choice {
 	return c.raise(o, SetVersion).To("rebuild that store too", KeepsData)
 }
 
 // obstacleFor returns the first obstacle to rebuilding the stores and outputs of some operators together.
-func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
+func (c *comparison) obstacleFor(rebuilt []*manifest.Operator) obstacle {
 	if c.history == nil {
 		return because("this comparison has no access to the input topics").unless("use the program's --plan")
 	}
-	names := namesOf(rebuilt)
-	replayed := c.new.walk(names, c.new.dependencies)
+	names := manifest.NamesOf(rebuilt)
+	replayed := c.new.Walk(names, c.new.Dependencies)
 	var found []obstacle
 	for _, o := range replayed {
-		found = append(found, c.new.checkReplayable(o), c.checkMigratedCopy(o, rebuilt))
+		found = append(found, checkReplayable(c.new, o), c.checkMigratedCopy(o, rebuilt))
 	}
 	for _, o := range replayed {
 		if d := c.decisions[o.Store]; d != nil && d.Action == StartEmpty {
@@ -75,7 +76,7 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 			found = append(found, c.checkNewInput(o, rebuilt, replayed), c.checkRereadable(o.Topic), c.checkRescaled(o.Topic, replayed))
 		}
 	}
-	for _, o := range c.new.walk(names, c.new.feeders) {
+	for _, o := range c.new.Walk(names, c.new.Feeders) {
 		found = append(found, c.checkExpiry(o, rebuilt))
 		if !slices.Contains(rebuilt, o) {
 			found = append(found, c.checkScratchCopy(o))
@@ -96,8 +97,8 @@ func (c *comparison) obstacleFor(rebuilt []*ManifestOperator) obstacle {
 }
 
 // checkReplayable checks that an operator's results depend on nothing but its input records.
-func (d *Description) checkReplayable(o *ManifestOperator) obstacle {
-	s := find(d.Stores, o.Store)
+func checkReplayable(m *manifest.Manifest, o *manifest.Operator) obstacle {
+	s := m.Store(o.Store)
 	switch {
 	case s != nil && !s.IsReplaceable():
 		return because("store %q holds facts that don't come from the input", s.Name)
@@ -122,24 +123,24 @@ func (d *Description) checkReplayable(o *ManifestOperator) obstacle {
 //
 // Suppose that a count started from now and holds 5, while the whole input gives 100. A rebuilt sum of such counts
 // would include 100, and would drop by 94 when the real count reaches 6.
-func (c *Change) checkScratchCopy(o *ManifestOperator) obstacle {
-	if o.Store == "" || !c.old.entry(storePlace(o.Store)).hasMissedInput() || o.Forgets() || c.new.canBeFilled(o) {
+func (c *Change) checkScratchCopy(o *manifest.Operator) obstacle {
+	if o.Store == "" || !lacksRecords(c.old.Entry(manifest.StorePlace(o.Store))) || o.Forgets() || c.new.CanBeFilled(o) {
 		return obstacle{}
 	}
 	return because("store %q lacks its earlier records", o.Store).or(c.rebuildToo(o))
 }
 
 // checkComplete checks that the inputs still have all records that a rebuilt operator needs.
-func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
-	for _, from := range c.new.upstream(o) {
+func (c *comparison) checkComplete(o *manifest.Operator) obstacle {
+	for _, from := range c.new.Upstream(o) {
 		if former := c.recreatedInputs(from); len(former) > 0 {
 			return because("store %q includes records of the recreated %s", from.Store, listOf("topic", former))
 		}
 	}
-	if gap := c.new.checkNoGap(o, c.lossesOfReadInputs()); gap.why != "" {
+	if gap := checkNoGap(c.new, o, c.lossesOfReadInputs()); gap.why != "" {
 		return gap
 	}
-	was := find(c.old.Stores, o.Store)
+	was := c.old.Store(o.Store)
 	missing := c.missingUntil(o)
 	if was == nil || missing == plan.NoTime {
 		return obstacle{}
@@ -147,7 +148,7 @@ func (c *comparison) checkComplete(o *ManifestOperator) obstacle {
 	if areSessions(o.Windows) {
 		return because("the input has lost its oldest records, and an open session in store %q can be of any age", o.Store)
 	}
-	if lastAffected(o.Windows, missing) >= c.old.closedUntil(was, c.history.Commits)-was.keepsClosedMS() {
+	if lastAffected(o.Windows, missing) >= closedUntil(c.old, was, c.history.Commits)-keepsClosedMS(was) {
 		return because("the input may have lost records until %s, which windows in store %q need", plan.TimeText(missing), o.Store)
 	}
 	return obstacle{}
@@ -159,7 +160,7 @@ func lastAffected(w *plan.Windows, time int64) int64 {
 }
 
 // keepsClosedMS returns for how long a store keeps closed windows for queries.
-func (s *ManifestStore) keepsClosedMS() int64 {
+func keepsClosedMS(s *manifest.Store) int64 {
 	w := s.Windows
 	if w == nil || areOfJoin(w) {
 		return 0
@@ -176,17 +177,17 @@ func (s *ManifestStore) keepsClosedMS() int64 {
 }
 
 // missingUntil returns the latest event time at which the rebuild of a windowed store may lack a record, or plan.NoTime.
-func (c *comparison) missingUntil(o *ManifestOperator) int64 {
+func (c *comparison) missingUntil(o *manifest.Operator) int64 {
 	if !o.Forgets() || o.Windows == nil {
 		return plan.NoTime
 	}
-	return c.new.latestMissing(o, c.history.Truncations)
+	return latestMissing(c.new, o, c.history.Truncations)
 }
 
 // closedUntil returns the end of the last window that an existing store has closed in all partitions with open windows.
 // If no partition has any, the one that is furthest ahead counts.
-func (d *Description) closedUntil(was *ManifestStore, commits Commits) int64 {
-	if !d.hasWindows(was) {
+func closedUntil(m *manifest.Manifest, was *manifest.Store, commits Commits) int64 {
+	if !hasWindows(m, was) {
 		return commits.reached(was.Sources)
 	}
 	furthest := int64(plan.NoTime)
@@ -203,24 +204,24 @@ func (d *Description) closedUntil(was *ManifestStore, commits Commits) int64 {
 
 // recreatedInputs returns the topics that feed an operator's store, but have been recreated since it began. A rebuild also lacks
 // the inputs that were removed from the program, but that was the user's choice.
-func (c *Change) recreatedInputs(o *ManifestOperator) []string {
-	isRemoved := func(topic string) bool { return !slices.Contains(c.new.inputsFeeding(o), topic) }
+func (c *Change) recreatedInputs(o *manifest.Operator) []string {
+	isRemoved := func(topic string) bool { return !slices.Contains(c.new.InputsFeeding(o), topic) }
 	return slices.DeleteFunc(c.missingInputs(o), isRemoved)
 }
 
 // missingInputs returns the topics whose records an operator's store includes, but a rebuild wouldn't read.
-func (c *Change) missingInputs(o *ManifestOperator) []string {
+func (c *Change) missingInputs(o *manifest.Operator) []string {
 	if !c.existed(o) {
 		return nil
 	}
-	return inputsMissingFrom(c.new.completeEntry(o), c.old.entry(storePlace(o.Store)), o)
+	return inputsMissingFrom(c.new.CompleteEntry(o), c.old.Entry(manifest.StorePlace(o.Store)), o)
 }
 
 // isRecreated reports whether a topic is known to have a different ID than in an earlier manifest.
 func (c *Change) isRecreated(topic, role string) bool {
-	t := ManifestTopic{Topic: topic, Role: role}
-	was := cmp.Or(c.old.topic(t), &t).ID
-	now := cmp.Or(c.new.topic(t), &t).ID
+	t := manifest.Topic{Topic: topic, Role: role}
+	was := cmp.Or(c.old.SameTopic(t), &t).ID
+	now := cmp.Or(c.new.SameTopic(t), &t).ID
 	return was != "" && now != "" && was != now
 }
 
@@ -246,7 +247,7 @@ func (c *comparison) checkRereadable(topic string) obstacle {
 
 // isCrossingSplit reports whether some task has yet to take over its keys' earlier events after a rescale. A rebuild
 // always reads all of those, so it would get ahead of the app.
-func (c *comparison) isCrossingSplit(events *ManifestTopic) bool {
+func (c *comparison) isCrossingSplit(events *manifest.Topic) bool {
 	commits := c.history.Commits[events.Topic]
 	var knowsAnyRescale bool
 	var tasksUpToDate int32
@@ -267,16 +268,16 @@ func (c *comparison) isCrossingSplit(events *ManifestTopic) bool {
 
 // checkAdoptable checks that the app could take over the rebuilt changelog: the partition counts must match, and the
 // store must not have been Permanent.
-func (c *Change) checkAdoptable(o *ManifestOperator) obstacle {
-	now := find(c.new.Stores, o.Store)
-	upstream := c.new.upstream(o)
+func (c *Change) checkAdoptable(o *manifest.Operator) obstacle {
+	now := c.new.Store(o.Store)
+	upstream := c.new.Upstream(o)
 	var tasks int32
 	for _, from := range upstream {
-		if topic := c.new.topicOf(*from); slices.Contains(now.Sources, topic) {
-			tasks = max(tasks, c.new.partitionsOf(topic))
+		if topic := c.new.TopicOf(*from); slices.Contains(now.Sources, topic) {
+			tasks = max(tasks, c.new.PartitionsOf(topic))
 		}
 	}
-	if was := c.old.anyStore(o.Store); was != nil && was.Permanent {
+	if was := c.old.AnyStore(o.Store); was != nil && was.Permanent {
 		return because("store %q was Permanent", o.Store)
 	}
 	if tasks != now.Partitions {
@@ -286,9 +287,9 @@ func (c *Change) checkAdoptable(o *ManifestOperator) obstacle {
 }
 
 // checkFinalResults checks that a rebuilt store will emit every result that the previous store still owes.
-func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
-	was := find(c.old.Stores, o.Store)
-	if areJoins(was, find(c.new.Stores, o.Store)) {
+func (c *comparison) checkFinalResults(o *manifest.Operator, rebuilt []*manifest.Operator) obstacle {
+	was := c.old.Store(o.Store)
+	if areJoins(was, c.new.Store(o.Store)) {
 		return c.checkJoinResults(was, o, rebuilt)
 	}
 	if was == nil || was.Holds == prop.HoldsNothing {
@@ -296,10 +297,10 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 	}
 	// If the deploy removes OnWindowClose, a window that is open now would be emitted only if it is updated again. A
 	// table output still receives it as a correction, but a stream output could miss it.
-	stopsEmitting := !o.Final() && len(c.new.outputsOf(o).streams) > 0
+	stopsEmitting := !o.Final() && len(c.new.OutputsOf(o).Streams) > 0
 	// A rebuild can keep fixed windows open, but sessions close for each record separately.
-	if stopsEmitting || c.old.Pins(c.new, o.Store) == nil || o.Windows.GapMS < was.Windows.GapMS {
-		return because("some records that wait in store %q would never get a result", o.Store).or(was.replaceWithoutGap())
+	if stopsEmitting || PinnedStore(c.old, c.new, o.Store) == nil || o.Windows.GapMS < was.Windows.GapMS {
+		return because("some records that wait in store %q would never get a result", o.Store).or(replaceWithoutGap(was))
 	}
 	return c.checkWindowsUpstream(was, o, rebuilt)
 }
@@ -307,22 +308,25 @@ func (c *comparison) checkFinalResults(o *ManifestOperator, rebuilt []*ManifestO
 // checkWindowsUpstream checks that a store with final results receives its input as early as before. If a join upstream is
 // widened, its results come later, and can belong to a window that has been emitted. The window's output is unaffected, but a
 // store downstream would be rebuilt from an incomplete window.
-func (c *Change) checkWindowsUpstream(was *ManifestStore, o *ManifestOperator, rebuilt []*ManifestOperator) obstacle {
-	feedsRebuilt := overlaps(c.new.behind(o.Name)[1:], rebuilt)
-	for _, from := range c.new.walk(o.senders(), (*ManifestOperator).senders) {
-		before := find(c.old.Stores, from.Store)
+func (c *Change) checkWindowsUpstream(was *manifest.Store, o *manifest.Operator, rebuilt []*manifest.Operator) obstacle {
+	feedsRebuilt := overlaps(c.new.Behind(o.Name)[1:], rebuilt)
+	for _, from := range c.new.Walk(o.Senders(), (*manifest.Operator).Senders) {
+		before := c.old.Store(from.Store)
 		hasNewWindows := before == nil || before.Windows.String() != from.Windows.String()
 		if feedsRebuilt && from.Final() && hasNewWindows {
-			return because("the new windows of %q could reach store %q after it has closed its own", from.Name, o.Store).or(was.replaceWithoutGap())
+			return because("the new windows of %q could reach store %q after it has closed its own", from.Name, o.Store).or(replaceWithoutGap(was))
 		}
 	}
 	return obstacle{}
 }
 
 // hasOtherKeys reports whether a store's key type or windows have changed.
-func hasOtherKeys(was, now *ManifestStore) bool {
-	keysOf := func(s *ManifestStore) contents {
+func hasOtherKeys(was, now *manifest.Store) bool {
+	keysOf := func(s *manifest.Store) contents {
 		return contents{key: s.Key, types: slices.DeleteFunc(slices.Clone(s.Types), func(t plan.StoredType) bool { return !t.Key })}
 	}
 	return len(typeChanges(keysOf(was), keysOf(now))) > 0 || was.Windows.String() != now.Windows.String()
 }
+
+// lacksRecords reports whether a store is known to lack records that the app has processed.
+func lacksRecords(e manifest.Entry) bool { return e.MissedUntil != plan.NoTime || e.BeganLate }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -17,7 +18,7 @@ func TestFormerly(t *testing.T) {
 		topology.RepartitionOption
 		topology.StoreOption
 	}
-	build := func(name func(string) string, former func(string) formerly) *deploy.Manifest {
+	build := func(name func(string) string, former func(string) formerly) *manifest.Manifest {
 		top := topology.New()
 		a, b := top.From(in), top.From(topology.NewTopic("in-2", serde.String, serde.String))
 		n := func(s string) (string, formerly) { return name(s), former(s) }
@@ -66,7 +67,7 @@ func TestFormerly(t *testing.T) {
 }
 
 func TestDroppedStoreInAnExportedPlan(t *testing.T) {
-	export := func(store, dropped string) *deploy.Manifest {
+	export := func(store, dropped string) *manifest.Manifest {
 		top := topology.New()
 		top.From(in).GroupByKey().Count(store)
 		top.Dropped(dropped)
@@ -81,13 +82,13 @@ func TestDroppedStoreInAnExportedPlan(t *testing.T) {
 
 // A repartition topic can still have partial aggregates when the program changes.
 func TestWhichProgramsCanMergeWaitingPartials(t *testing.T) {
-	program := func(aggregate func(*topology.Grouped[string, string])) *deploy.Manifest {
+	program := func(aggregate func(*topology.Grouped[string, string])) *manifest.Manifest {
 		top := topology.New()
 		aggregate(top.From(in).GroupBy("by-value", topology.Identity))
 		return manifestOf(t, top)
 	}
 	former := program(func(g *topology.Grouped[string, string]) { g.Count("n").To(counts) })
-	needsDrain := func(d deploy.Difference) bool { return d.Abandons(former.Places()[0]) }
+	needsDrain := func(d deploy.Difference) bool { return d.Abandons(former.WaitingPlaces()[0]) }
 
 	extended := program(func(g *topology.Grouped[string, string]) {
 		g.Reduce("all", keepFirst).To(topology.NewTopic("all", serde.String, serde.String))
@@ -108,7 +109,7 @@ func TestWhichProgramsCanMergeWaitingPartials(t *testing.T) {
 func TestDeployBetweenSlicesAndWindows(t *testing.T) {
 	const ms = time.Millisecond
 	for _, w := range []topology.Windows{topology.Hopping(30*ms, 10*ms), topology.Sliding(30 * ms)} {
-		manifest := func(sliced bool, opts ...topology.WindowOption) *deploy.Manifest {
+		manifest := func(sliced bool, opts ...topology.WindowOption) *manifest.Manifest {
 			opts = append(opts, topology.OnWindowClose())
 			if sliced {
 				opts = append(opts, topology.Merger(plus))
@@ -162,7 +163,7 @@ func TestChangesOfTimeOptions(t *testing.T) {
 }
 
 func TestChangeOfAVersionedTablesHistory(t *testing.T) {
-	manifest := func(history time.Duration) *deploy.Manifest {
+	manifest := func(history time.Duration) *manifest.Manifest {
 		top := topology.New()
 		users := top.From(topology.NewTopic("users", serde.String, serde.String)).
 			ToVersionedTable("users-table", history, topology.InMemory(), topology.Formerly("people"))
@@ -195,19 +196,19 @@ func TestChangesOfWaitingOperators(t *testing.T) {
 			s.MapValuesAsync("op", echoCall, topology.CallTimeout(d))
 		}, deploy.Safe, deploy.Incompatible, deploy.Incompatible},
 	} {
-		manifest := func(d time.Duration, key, value topology.Serde[string]) *deploy.Manifest {
+		describe := func(d time.Duration, key, value topology.Serde[string]) *manifest.Manifest {
 			top := topology.New()
 			c.declare(top.From(topology.NewTopic("left", key, value)), top.From(topology.NewTopic("right", key, serde.String)).ToTable("rows"), d)
 			return manifestOf(t, top)
 		}
-		for changed, want := range map[*deploy.Manifest]deploy.Class{
-			manifest(time.Minute, serde.String, serde.String): c.duration,
-			manifest(time.Hour, other, serde.String):          c.keys,
-			manifest(time.Hour, serde.String, other):          c.values,
+		for changed, want := range map[*manifest.Manifest]deploy.Class{
+			describe(time.Minute, serde.String, serde.String): c.duration,
+			describe(time.Hour, other, serde.String):          c.keys,
+			describe(time.Hour, serde.String, other):          c.values,
 		} {
-			found := deploy.Compare(manifest(time.Hour, serde.String, serde.String), changed)
+			found := deploy.Compare(describe(time.Hour, serde.String, serde.String), changed)
 			found = slices.DeleteFunc(found, func(d deploy.Difference) bool { return d.Operator == "rows" }) // its keys change with those of the stream
-			for _, place := range changed.Places() {
+			for _, place := range changed.WaitingPlaces() {
 				if i := slices.IndexFunc(found, func(d deploy.Difference) bool { return d.Abandons(place) }); i >= 0 {
 					found[i].Loses(place, "records wait in it")
 				}

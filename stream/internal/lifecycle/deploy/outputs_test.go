@@ -5,16 +5,16 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/plan/prop"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // An entity writes to its own commands, which continue after a reset. A stream that writes to them begins again.
 func TestOutputsKnowEachWriterOfATopic(t *testing.T) {
 	source, sink := prop.Properties{Role: prop.Source}, prop.Properties{Role: prop.Sink}
-	m := &deploy.Manifest{
-		Topics: []deploy.ManifestTopic{{Topic: "commands", Operator: "ticks", Role: "sink"}},
-		Stores: []deploy.ManifestStore{{Permanent: true, Sources: []string{"commands"}}},
-		Operators: []deploy.ManifestOperator{
+	m := &manifest.Manifest{
+		Topics: []manifest.Topic{{Topic: "commands", Operator: "ticks", Role: "sink"}},
+		Stores: []manifest.Store{{Permanent: true, Sources: []string{"commands"}}},
+		Operators: []manifest.Operator{
 			{Name: "entity", Properties: source, Topic: "commands"}, {Name: "ticks", Properties: sink, Topic: "commands", Inputs: []string{"entity"}},
 			{Name: "sales", Properties: source, Topic: "sales"}, {Name: "awards", Properties: sink, Topic: "commands", Inputs: []string{"sales"}},
 		},

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file decides which backfills run alongside the input. A stop doesn't wait for those, so the next deploy may
@@ -15,9 +16,9 @@ import (
 //
 // One backfill that must precede the input makes its whole generation block. If the next deploy removes an output or
 // merges two tasks, a task starts its unfinished generation over, so all of that generation must be safe to repeat.
-func (d *Description) lastBlocking(backfills []plan.Backfill) (generation int64) {
+func lastBlocking(m *manifest.Manifest, backfills []plan.Backfill) (generation int64) {
 	for _, b := range backfills {
-		if b.Resend == nil && b.Collected == nil && !b.AwaitsInput && !d.onlyUpdatesOutputs(b) {
+		if b.Resend == nil && b.Collected == nil && !b.AwaitsInput && !onlyUpdatesOutputs(m, b) {
 			generation = max(generation, b.Generation)
 		}
 	}
@@ -26,12 +27,12 @@ func (d *Description) lastBlocking(backfills []plan.Backfill) (generation int64)
 
 // onlyUpdatesOutputs reports whether a backfill's rows stay in their task, and only reach outputs in which just the last
 // record of each key counts. It then does no harm if a row arrives twice, or after the key's first update.
-func (d *Description) onlyUpdatesOutputs(b plan.Backfill) bool {
-	table := find(d.Operators, find(d.Stores, b.Store).Operator)
-	if sinks := d.sinksOf(b.Corrects); len(sinks) == 1 && d.mappedTable(sinks[0]) == table {
+func onlyUpdatesOutputs(m *manifest.Manifest, b plan.Backfill) bool {
+	table := m.Operator(m.Store(b.Store).Operator)
+	if sinks := m.SinksOf(b.Corrects); len(sinks) == 1 && mappedTable(m, sinks[0]) == table {
 		return true
 	}
-	needsEachRowOnce := func(o *ManifestOperator) bool {
+	needsEachRowOnce := func(o *manifest.Operator) bool {
 		switch _, receives := b.Receivers[o.Name]; {
 		case !receives:
 			return false
@@ -40,38 +41,38 @@ func (d *Description) onlyUpdatesOutputs(b plan.Backfill) bool {
 		case o.Emits == prop.Updates:
 			return !o.SkipsUpdates
 		}
-		return !o.passesRows() || o.hasState() || o.Role == prop.Repartition
+		return !o.PassesRows() || o.HasState() || o.Role == prop.Repartition
 	}
-	return !table.Final() && !slices.ContainsFunc(d.behind(table.Name), needsEachRowOnce)
+	return !table.Final() && !slices.ContainsFunc(m.Behind(table.Name), needsEachRowOnce)
 }
 
 // unfinishedCorrections returns the backfills from tables into an output that some task has yet to finish.
-func (m *Manifest) unfinishedCorrections(output string, commits Commits) []plan.Backfill {
-	return slices.DeleteFunc(m.Deployment().Backfills, func(b plan.Backfill) bool {
+func unfinishedCorrections(m *manifest.Manifest, output string, commits Commits) []plan.Backfill {
+	return slices.DeleteFunc(Deployment(m).Backfills, func(b plan.Backfill) bool {
 		if b.Collected != nil {
 			return true
 		}
-		isOutput := func(o ManifestOperator) bool { return b.Receivers[o.Name] && m.place(&o) == output }
-		isFinished := m.backfilledIn(find(m.Stores, b.Store), commits) >= b.Generation
+		isOutput := func(o manifest.Operator) bool { return b.Receivers[o.Name] && m.PlaceOf(&o) == output }
+		isFinished := backfilledIn(m, m.Store(b.Store), commits) >= b.Generation
 		return isFinished || !slices.ContainsFunc(m.Operators, isOutput)
 	})
 }
 
 // withUnfinished returns a deploy's corrections, plus the unfinished corrections of the tables that it renames or takes
 // away from an output. Any other table simply continues its backfills.
-func (s *Succession) withUnfinished(corrections []Correction) []Correction {
+func (s *Succession) withUnfinished(corrections []manifest.Correction) []manifest.Correction {
 	all := slices.Clone(corrections)
 	for _, c := range corrections {
-		for _, b := range s.old.unfinishedCorrections(c.Output, s.commits) {
-			inherited := Correction{Store: c.Store, Output: c.Output, Refilters: b.Resend != nil && b.Resend.Refilters}
+		for _, b := range unfinishedCorrections(s.old, c.Output, s.commits) {
+			inherited := manifest.Correction{Store: c.Store, Output: c.Output, Refilters: b.Resend != nil && b.Resend.Refilters}
 			inherited.NeedsAllWindows = b.Resend != nil && b.Resend.NeedsAllWindows
 			if b.Previous != nil {
 				inherited.FormerKeys = b.Previous.ValueFormat == plan.FormerKeys
-				inherited.Previous = s.nameAfterDeploy(s.old.anyStore(strings.TrimSuffix(b.Previous.Name, formerKeysSuffix)))
+				inherited.Previous = s.nameAfterDeploy(s.old.AnyStore(strings.TrimSuffix(b.Previous.Name, formerKeysSuffix)))
 			}
-			isRenamed := find(s.new.Stores, b.Store) == nil
-			hasLeft := s.old.writesRowsTo(b.Store, c.Output) && !s.new.writesRowsTo(b.Store, c.Output)
-			isReassigned := slices.ContainsFunc(s.old.Corrections, func(r Correction) bool { // see continueRewind
+			isRenamed := s.new.Store(b.Store) == nil
+			hasLeft := writesRowsTo(s.old, b.Store, c.Output) && !writesRowsTo(s.new, b.Store, c.Output)
+			isReassigned := slices.ContainsFunc(s.old.Corrections, func(r manifest.Correction) bool { // see continueRewind
 				return b.AwaitsInput && r.AwaitsInput && r.Output == c.Output && r.Previous == inherited.Previous
 			})
 			needsHeir := (isRenamed || hasLeft) && !isReassigned

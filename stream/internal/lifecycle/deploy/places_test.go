@@ -8,12 +8,13 @@ import (
 
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 // chainOf returns the plan of a program that passes a stream through some steps.
-func chainOf(t *testing.T, steps string) *deploy.Manifest {
+func chainOf(t *testing.T, steps string) *manifest.Manifest {
 	top := topology.New()
 	text := func(name string) topology.Topic[string, string] {
 		return topology.NewTopic(name, serde.String, serde.String)
@@ -78,10 +79,10 @@ func chainOf(t *testing.T, steps string) *deploy.Manifest {
 }
 
 // placesToDrain returns the places of one plan that must be empty before another one starts.
-func placesToDrain(old, next *deploy.Manifest) string {
+func placesToDrain(old, next *manifest.Manifest) string {
 	var places []string
 	found := deploy.Compare(old, next)
-	for _, p := range old.Places() {
+	for _, p := range old.WaitingPlaces() {
 		if slices.ContainsFunc(found, func(d deploy.Difference) bool { return d.Abandons(p) }) {
 			places = append(places, p.Operator)
 		}
@@ -130,7 +131,7 @@ func TestPlaceMustBeEmptyIfAnOperatorMovesAcrossIt(t *testing.T) {
 				t.Errorf("between %q and %q: drain %q, want %q", c.one, c.other, got, c.drain)
 			}
 		}
-		if share := one.Structure() == other.Structure(); share != c.share {
+		if share := deploy.Structure(one) == deploy.Structure(other); share != c.share {
 			t.Errorf("%q and %q: the same structure is %v", c.one, c.other, share)
 		}
 	}
@@ -172,8 +173,8 @@ func TestOutputOfATableStaysTheSameWhenItsWayChanges(t *testing.T) {
 				t.Errorf("from %q to %q: %v", was, now, found)
 			}
 			next = deploy.NewChange(old, next).Succeed(nil).Manifest()
-			if len(next.Deployment().Backfills) > 0 {
-				t.Errorf("from %q to %q: backfills %v", was, now, next.Deployment().Backfills)
+			if len(deploy.Deployment(next).Backfills) > 0 {
+				t.Errorf("from %q to %q: backfills %v", was, now, deploy.Deployment(next).Backfills)
 			}
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -34,19 +34,19 @@ func planOf(t *testing.T, top *topology.Topology) *plan.Physical {
 }
 
 // manifestOf describes a topology that runs as the app "app".
-func manifestOf(t *testing.T, top *topology.Topology) *deploy.Manifest {
+func manifestOf(t *testing.T, top *topology.Topology) *manifest.Manifest {
 	t.Helper()
-	return deploy.NewManifest(planOf(t, top), "app", nil)
+	return manifest.New(planOf(t, top), "app", nil)
 }
 
 // stored returns a manifest as the next deploy would read it.
-func stored(t *testing.T, m *deploy.Manifest) *deploy.Manifest {
+func stored(t *testing.T, m *manifest.Manifest) *manifest.Manifest {
 	t.Helper()
 	encoded, err := m.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	decoded, err := deploy.DecodeManifest(encoded)
+	decoded, err := manifest.Decode(encoded)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,11 +1,9 @@
 package deploy
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/prop"
 )
 
 // This file keeps the order of records with equal times stable across deploys.
@@ -16,23 +14,6 @@ import (
 //
 // So records carry ranks instead, which are stored in the manifest and have gaps between them. Existing sources and
 // timers keep their ranks, and new ones go into the gaps.
-
-// firstRanks returns the ranks of a new app, in order.
-func firstRanks(p *plan.Physical) (ranks []plan.Rank) {
-	var timers []plan.Rank
-	for i := range p.SubTopologies {
-		for _, o := range p.SubTopologies[i].Operators {
-			if o.Role == prop.Source {
-				ranks = append(ranks, plan.Rank{Name: "topic " + o.Topic, Number: o.Rank, Rank: plan.FirstRank(o.Rank)})
-			} else if o.Time != prop.Timeless && o.CopyOf == "" && o.Rank != plan.LastRank {
-				timers = append(timers, plan.Rank{Name: cmp.Or(o.Store, o.Name), Number: o.Rank, Rank: plan.FirstRank(o.Rank)})
-			}
-		}
-	}
-	ranks = append(ranks, timers...)
-	slices.SortStableFunc(ranks, func(a, b plan.Rank) int { return cmp.Compare(a.Number, b.Number) })
-	return slices.CompactFunc(ranks, func(a, b plan.Rank) bool { return a.Number == b.Number })
-}
 
 // keepRanks assigns a program's ranks, reusing the earlier ranks wherever the order allows.
 func keepRanks(program, earlier []plan.Rank) []plan.Rank {

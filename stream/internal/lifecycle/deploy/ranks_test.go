@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 func TestDeploysKeepRanks(t *testing.T) {
@@ -50,7 +51,7 @@ func TestDeploysKeepRanks(t *testing.T) {
 }
 
 func TestAdoptedTurnsUseTheAppsRanks(t *testing.T) {
-	m := &Manifest{Ranks: []plan.Rank{{Number: 0, Rank: 512}}, Repartitions: []ManifestTopic{{Topic: "by-page"}}}
+	m := &manifest.Manifest{Ranks: []plan.Rank{{Number: 0, Rank: 512}}, Repartitions: []manifest.Topic{{Topic: "by-page"}}}
 	s := &Succession{Change: NewChange(nil, m)}
 	s.adoptTurns(plan.Turns{"by-page": {{Time: 5, Rank: plan.FirstRank(0), Offset: 7, Path: "\xff"}}})
 	s.adoptTurns(nil) // a later rebuild doesn't read the topic

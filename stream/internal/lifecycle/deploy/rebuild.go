@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"hash/crc32"
-	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/walk"
-	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Rebuild describes the run that recomputes some stores before a deploy takes over.
@@ -63,7 +62,7 @@ func (r *Rebuild) Scope() plan.RebuildScope {
 
 // Pin ties a store in a rebuild to the serving program's store.
 type Pin struct {
-	Serving *ManifestStore
+	Serving *manifest.Store
 	// MustMatch is unset if the corrections would make up for results that have fallen due in only one of the stores.
 	MustMatch bool
 }
@@ -88,7 +87,7 @@ type History struct {
 	Pending *Rebuild
 	// Starts has the first retained offset of each input partition.
 	Starts plan.Offsets
-	// LostTombstones lists the compacted inputs that may have dropped tombstones which [Ledger.Previous] never read. It also
+	// LostTombstones lists the compacted inputs that may have dropped tombstones which [manifest.Ledger.Previous] never read. It also
 	// lists the places of the removed outputs whose tables' changelogs may have dropped tombstones since the removal.
 	LostTombstones []string
 	// AtLeastOnce is set if the program runs without transactions.
@@ -100,24 +99,24 @@ type History struct {
 }
 
 // NeedsHistory reports whether [NewComparison] needs a [History].
-func NeedsHistory(running, program *Manifest) bool {
-	c := &comparison{Change: NewChange(running, program.withChangelogsOf(running))}
+func NeedsHistory(running, program *manifest.Manifest) bool {
+	c := &comparison{Change: NewChange(running, withChangelogsOf(program, running))}
 	if c.ranBefore() {
 		return true
 	}
 	if running.IsRecorded() && len(running.Stores) > 0 && lacks(running.InputTopics(), program.InputTopics()) {
 		return true // the app may still have offsets in the added input
 	}
-	isReAdded := func(sink *ManifestOperator) bool { return running.retired(program.place(sink)) != nil }
-	if slices.ContainsFunc(c.new.storeOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.sinks(), isReAdded) {
+	isReAdded := func(sink *manifest.Operator) bool { return running.Retired(program.PlaceOf(sink)) != nil }
+	if slices.ContainsFunc(c.new.StoreOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.Sinks(), isReAdded) {
 		return true
 	}
-	isOutdated := func(o *ManifestOperator) bool { return c.whyOutdated(o) != "" || c.rewrites(c.definitions(o)) }
-	isRemoved := func(s ManifestStore) bool { return find(program.Stores, s.Name) == nil }
-	regainsInput := func(s ManifestStore) bool { return len(c.returningInputs(s)) > 0 }
+	isOutdated := func(o *manifest.Operator) bool { return c.whyOutdated(o) != "" || c.rewrites(c.definitions(o)) }
+	isRemoved := func(s manifest.Store) bool { return program.Store(s.Name) == nil }
+	regainsInput := func(s manifest.Store) bool { return len(c.returningInputs(s)) > 0 }
 	return len(c.addedHistoryOutputs()) > 0 || slices.ContainsFunc(program.Topics, c.addsLoadFirst) ||
-		slices.ContainsFunc(c.new.storeOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved) ||
-		slices.ContainsFunc(running.Stores, regainsInput) || slices.ContainsFunc(c.new.sinks(), c.wantsCollection)
+		slices.ContainsFunc(c.new.StoreOperators(), isOutdated) || slices.ContainsFunc(running.Stores, isRemoved) ||
+		slices.ContainsFunc(running.Stores, regainsInput) || slices.ContainsFunc(c.new.Sinks(), c.wantsCollection)
 }
 
 // replaceChangelogs gives new changelogs to the stores that the deploy doesn't keep. It returns the rebuild, or nil.
@@ -127,7 +126,7 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 	var last []string
 	for i := range c.new.Stores {
 		s := &c.new.Stores[i]
-		o := find(c.new.Operators, s.Operator)
+		o := c.new.Operator(s.Operator)
 		if o == nil || c.decisions[o.Store] == nil {
 			continue
 		}
@@ -140,11 +139,11 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 			c.fillIn(r, s, &replacement{missingUntil: c.missingUntil(o)})
 			last = append(last, o.Name)
 		case action == CatchUp:
-			c.fillIn(r, s, &replacement{catchesUp: true, missingUntil: c.old.entryOfPrevious(o.Store).MissedUntil})
+			c.fillIn(r, s, &replacement{catchesUp: true, missingUntil: entryOfPrevious(c.old, o.Store).MissedUntil})
 			r.LacksInput = true
 			last = append(last, o.Name)
 		case action == StartEmpty && slices.Contains(c.old.InternalTopics(), s.Changelog), c.hasMissedRescale(s):
-			s.setRebuild(c.new.App, emptyID)
+			s.SetRebuild(c.new.App, emptyID)
 			c.replacements[s.Name] = &replacement{isEmpty: true}
 		}
 		s.Migrated = c.migratedVersion(s)
@@ -171,20 +170,20 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 		if c.isNewInput(o.Topic) {
 			r.NewInputs = append(r.NewInputs, o.Topic)
 		}
-		isAdopted := func(table *ManifestOperator) bool { return c.isRebuilt(table.Store) }
-		isFed := func(end *ManifestOperator) bool { return slices.Contains(c.new.inputsFeeding(end), o.Topic) }
-		if !slices.ContainsFunc(c.new.behind(o.Name), isAdopted) && !slices.ContainsFunc(c.new.named(last), isFed) {
+		isAdopted := func(table *manifest.Operator) bool { return c.isRebuilt(table.Store) }
+		isFed := func(end *manifest.Operator) bool { return slices.Contains(c.new.InputsFeeding(end), o.Topic) }
+		if !slices.ContainsFunc(c.new.Behind(o.Name), isAdopted) && !slices.ContainsFunc(c.new.Named(last), isFed) {
 			r.LookedUp = append(r.LookedUp, o.Topic)
 		}
 		if c.needsCurrentRows(o, replayed) {
 			r.LoadFirst = append(r.LoadFirst, o.Topic)
-			if !slices.ContainsFunc(c.new.behind(o.Name), isAdopted) {
+			if !slices.ContainsFunc(c.new.Behind(o.Name), isAdopted) {
 				r.LoadToEnd = append(r.LoadToEnd, o.Topic)
 			}
 		}
 	}
 	for _, table := range c.loadedTables() {
-		r.LoadFirst = append(r.LoadFirst, find(c.old.Stores, table.Store).Changelog)
+		r.LoadFirst = append(r.LoadFirst, c.old.Store(table.Store).Changelog)
 		r.LacksInput = true
 	}
 	slices.Sort(r.Inputs)
@@ -197,14 +196,14 @@ func (c *comparison) replaceChangelogs() *Rebuild {
 
 // hasMissedRescale reports whether a store is an index that returns, and whose retired changelog has too few partitions. Such an
 // index can start empty, because its operator fills it from the main store.
-func (c *Change) hasMissedRescale(s *ManifestStore) bool {
-	was := find(c.old.RetiredStores, s.Name)
-	return s.isIndex() && was != nil && was.Partitions < s.Partitions
+func (c *Change) hasMissedRescale(s *manifest.Store) bool {
+	was := c.old.RetiredStore(s.Name)
+	return s.IsIndex() && was != nil && was.Partitions < s.Partitions
 }
 
 // fillIn gives a store a new changelog, which a rebuild fills.
-func (c *comparison) fillIn(r *Rebuild, s *ManifestStore, how *replacement) {
-	s.setRebuild(c.new.App, r.ID)
+func (c *comparison) fillIn(r *Rebuild, s *manifest.Store, how *replacement) {
+	s.SetRebuild(c.new.App, r.ID)
 	c.replacements[s.Name] = how
 	r.Stores = append(r.Stores, s.Name)
 }
@@ -212,7 +211,7 @@ func (c *comparison) fillIn(r *Rebuild, s *ManifestStore, how *replacement) {
 // changelogID identifies the new changelogs that one action needs in this deploy. A later deploy never gets the same ID,
 // even if it repeats the change, because replacing a store starts a new generation.
 func (c *comparison) changelogID(action Action) string {
-	step := fmt.Append(nil, action, cmp.Or(c.history, &History{}).Incarnation, c.old.Generation, c.old.Structure(), c.new.Structure())
+	step := fmt.Append(nil, action, cmp.Or(c.history, &History{}).Incarnation, c.old.Generation, Structure(c.old), Structure(c.new))
 	for _, s := range c.new.Stores {
 		if d := c.decisions[s.Name]; d != nil && d.Action == action {
 			step = fmt.Appendln(step, s.Name, s.Value, s.RetentionMS, s.TTL, s.Partitions)
@@ -235,16 +234,16 @@ func (c *comparison) changelogID(action Action) string {
 //   - existing stores downstream, because they were computed from its previous results;
 //   - new stores upstream, because they would otherwise start empty although the rebuilt store includes their past;
 //   - joins upstream whose stores would differ from the rebuild's. The other stores downstream of those can stay;
-//   - stores that only make sense together with it, see [Description.beginTogether].
-func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
+//   - stores that only make sense together with it, see [beginTogether].
+func (c *comparison) rebuiltWith(first *manifest.Operator) []*manifest.Operator {
 	m := c.new
-	return walk.From([]*ManifestOperator{first}, func(rebuilt *ManifestOperator) []*ManifestOperator {
-		partners := m.beginTogether(rebuilt)
-		upstream := m.upstream(rebuilt)
+	return walk.From([]*manifest.Operator{first}, func(rebuilt *manifest.Operator) []*manifest.Operator {
+		partners := beginTogether(m, rebuilt)
+		upstream := m.Upstream(rebuilt)
 		hasOtherResults := c.whyJoinDiffers(rebuilt) == ""
-		return slices.DeleteFunc(m.storeOperators(), func(o *ManifestOperator) bool {
-			isDownstream := hasOtherResults && c.followsRebuilds(o) && slices.Contains(m.walk([]string{o.Name}, m.feeders), rebuilt)
-			isNewUpstream := slices.Contains(upstream, o) && (find(c.old.Stores, o.Store) == nil || c.whyJoinDiffers(o) != "")
+		return slices.DeleteFunc(m.StoreOperators(), func(o *manifest.Operator) bool {
+			isDownstream := hasOtherResults && c.followsRebuilds(o) && slices.Contains(m.Walk([]string{o.Name}, m.Feeders), rebuilt)
+			isNewUpstream := slices.Contains(upstream, o) && (c.old.Store(o.Store) == nil || c.whyJoinDiffers(o) != "")
 			return !isDownstream && !isNewUpstream && !slices.Contains(partners, o)
 		})
 	})
@@ -253,81 +252,42 @@ func (c *comparison) rebuiltWith(first *ManifestOperator) []*ManifestOperator {
 // followsRebuilds reports whether an operator's store must be rebuilt when an upstream store is. Queues and Permanent
 // stores are exempt, because rebuilding them would repeat side effects. So are stores for which the user has chosen a
 // migration or FromNow.
-func (c *comparison) followsRebuilds(o *ManifestOperator) bool {
-	was := find(c.old.Stores, o.Store)
-	now := find(c.new.Stores, o.Store)
-	if was == nil || o.onlyHolds() || !now.IsReplaceable() {
+func (c *comparison) followsRebuilds(o *manifest.Operator) bool {
+	was := c.old.Store(o.Store)
+	now := c.new.Store(o.Store)
+	if was == nil || o.OnlyHolds() || !now.IsReplaceable() {
 		return false
 	}
 	return !c.migrates(was, now) && c.decisions[o.Store].Action != StartEmpty
 }
 
-// anyStore returns the named store, whether active or retired, or nil.
-func (m *Manifest) anyStore(name string) *ManifestStore {
-	return cmp.Or(find(m.Stores, name), find(m.RetiredStores, name))
-}
-
-func (s *ManifestStore) contents() contents { return contents{s.Key, s.Value, s.Types} }
-
-// setRebuild gives a store the changelog of a rebuild, or its original changelog if id is "".
-func (s *ManifestStore) setRebuild(app, id string) {
-	if s.IsReplaceable() {
-		s.Rebuild = id
-		s.Changelog = plan.ChangelogTopic(app, state.Spec{Name: s.Name, Rebuild: id})
-	}
-}
-
-// rebuildInChangelog returns the ID that [ManifestStore.setRebuild] has put into the changelog's name, or "".
-func (s *ManifestStore) rebuildInChangelog(app string) string {
-	id, isRebuilt := plan.RebuildOfChangelog(app, s.Changelog)
-	isOriginal := s.Permanent || s.Changelog == plan.ChangelogTopic(app, state.Spec{Name: s.Name})
-	if !isRebuilt || isOriginal {
-		return ""
-	}
-	return id
-}
-
-// Rebuilds maps each store that has ever been rebuilt, and each place in [Description.Collected], to its last rebuild. That is
-// the argument for [plan.Physical.WithRebuilds]. m may be nil.
-func (m *Manifest) Rebuilds() map[string]string {
-	ids := map[string]string{}
-	if m == nil {
-		return ids
-	}
-	maps.Copy(ids, m.Collected)
-	for _, s := range slices.Concat(m.RetiredStores, m.Stores) {
-		if s.Rebuild != "" {
-			ids[s.Name] = s.Rebuild
-		}
-	}
-	return ids
-}
+func storeContents(s *manifest.Store) contents { return contents{s.Key, s.Value, s.Types} }
 
 // withChangelogsOf returns a copy of a program's manifest in which the stores have the changelogs that the app uses now.
-func (m *Manifest) withChangelogsOf(running *Manifest) *Manifest {
+func withChangelogsOf(m *manifest.Manifest, running *manifest.Manifest) *manifest.Manifest {
 	ids := running.Rebuilds()
 	bound := m.Clone()
-	draft{&bound.Description}.noteCollected(ids)
+	bound.NoteCollected(ids)
 	for i := range bound.Stores {
 		s := &bound.Stores[i]
-		s.Migrated = s.lastMigration()
-		if was := cmp.Or(running, &Manifest{}).anyStore(s.Name); was != nil {
-			s.Migrated = cmp.Or(s.Migrated, was.lastMigration(), was.Migrated)
+		s.Migrated = lastMigration(s)
+		if was := cmp.Or(running, &manifest.Manifest{}).AnyStore(s.Name); was != nil {
+			s.Migrated = cmp.Or(s.Migrated, lastMigration(was), was.Migrated)
 		}
 		if s.Rebuild != ids[s.Name] {
-			s.setRebuild(m.App, ids[s.Name])
+			s.SetRebuild(m.App, ids[s.Name])
 		}
 	}
 	return bound
 }
 
-// Pins returns the serving program's version of a windowed store, or nil if it has no comparable store. A rebuild
-// must not close windows that are still open in the returned store. d describes the serving program, and program
+// PinnedStore returns the serving program's version of a windowed store, or nil if it has no comparable store. A rebuild
+// must not close windows that are still open in the returned store. m describes the serving program, and program
 // is the new one.
-func (d *Description) Pins(program *Manifest, store string) *ManifestStore {
-	was := find(d.Stores, store)
-	now := find(program.Stores, store)
-	if was == nil || now == nil || !d.hasWindows(was) || !program.hasWindows(now) || areOfJoin(was.Windows) != areOfJoin(now.Windows) {
+func PinnedStore(m *manifest.Manifest, program *manifest.Manifest, store string) *manifest.Store {
+	was := m.Store(store)
+	now := program.Store(store)
+	if was == nil || now == nil || !hasWindows(m, was) || !hasWindows(program, now) || areOfJoin(was.Windows) != areOfJoin(now.Windows) {
 		return nil
 	}
 	return was
@@ -337,20 +297,20 @@ func (d *Description) Pins(program *Manifest, store string) *ManifestStore {
 func (c *comparison) windowPins(names []string) map[string]Pin {
 	pins := map[string]Pin{}
 	for _, o := range c.rebuiltOperators(names) {
-		was := c.old.Pins(c.new, o.Store)
+		was := PinnedStore(c.old, c.new, o.Store)
 		if was == nil {
 			continue
 		}
-		isCorrected := areOfJoin(was.Windows) && c.hasSameKeys(was, o) && !c.new.needsExactTimers(o, c.new.named(names))
+		isCorrected := areOfJoin(was.Windows) && c.hasSameKeys(was, o) && !needsExactTimers(c.new, o, c.new.Named(names))
 		pins[o.Name] = Pin{Serving: was, MustMatch: was.Holds != prop.HoldsNothing && !isCorrected}
 	}
 	return pins
 }
 
 // hasSameKeys reports whether each record reaches a rebuilt store with the key that it had in the previous one, as far as Leat can tell.
-func (c *Change) hasSameKeys(was *ManifestStore, o *ManifestOperator) bool {
-	rekeyings := func(m *Manifest, last string) (lines []string) {
-		for _, from := range m.walk([]string{last}, (*ManifestOperator).senders) {
+func (c *Change) hasSameKeys(was *manifest.Store, o *manifest.Operator) bool {
+	rekeyings := func(m *manifest.Manifest, last string) (lines []string) {
+		for _, from := range m.Walk([]string{last}, (*manifest.Operator).Senders) {
 			if from.ChangesKey() {
 				lines = append(lines, fmt.Sprint(from.KindLabel, from.Version))
 			}
@@ -361,24 +321,3 @@ func (c *Change) hasSameKeys(was *ManifestStore, o *ManifestOperator) bool {
 }
 
 func areOfJoin(w *plan.Windows) bool { return w != nil && w.Kind == plan.JoinWindows }
-
-// Upstream returns the topics whose records reach an operator, and the other stores that they pass on the way.
-func (d *Description) Upstream(operator string) (topics, stores []string) {
-	o := find(d.Operators, operator)
-	for _, from := range d.reaching(o) {
-		if from.Store != "" && from != o {
-			stores = append(stores, from.Store)
-		}
-	}
-	return d.topicsBefore(o), stores
-}
-
-// Merges reports whether the program processes each of some groups of inputs in event-time order.
-func (d *Description) Merges(groups ...plan.MergedInputs) bool {
-	for _, group := range groups {
-		if !slices.ContainsFunc(d.MergedInputs, func(own plan.MergedInputs) bool { return own.Includes(group) }) {
-			return false
-		}
-	}
-	return true
-}

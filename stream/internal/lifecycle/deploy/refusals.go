@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // A comparison only finds the refusals of the program as it is. Suppose that a fixed filter feeds a total whose input has
@@ -54,7 +56,7 @@ func (d *Difference) belongsTo(group []*Difference) bool {
 func (d *Difference) cause() string { return cmp.Or(d.Cause, d.Operator+": "+d.What) }
 
 // Advised compares a program, and calls [Comparison.advise].
-func Advised(program *Manifest, compare func(*Manifest) (*Comparison, error)) (*Comparison, error) {
+func Advised(program *manifest.Manifest, compare func(*manifest.Manifest) (*Comparison, error)) (*Comparison, error) {
 	c, err := compare(program)
 	if err != nil {
 		return nil, err
@@ -67,7 +69,7 @@ func Advised(program *Manifest, compare func(*Manifest) (*Comparison, error)) (*
 // gets a deploy that is accepted, and that keeps as much data as possible.
 //
 // compare must repeat the comparison for an edited program.
-func (c *Comparison) advise(compare func(edited *Manifest) (*Comparison, error)) error {
+func (c *Comparison) advise(compare func(edited *manifest.Manifest) (*Comparison, error)) error {
 	a := adviser{Comparison: c, compare: compare}
 	groups := byCause(c.Differences)
 	for i, group := range groups {
@@ -87,7 +89,7 @@ func (c *Comparison) advise(compare func(edited *Manifest) (*Comparison, error))
 // adviser holds the state of [Comparison.advise], which handles one cause after the other.
 type adviser struct {
 	*Comparison
-	compare func(*Manifest) (*Comparison, error)
+	compare func(*manifest.Manifest) (*Comparison, error)
 	// made has the edits in the first choices for the earlier causes. later has the refusals that will get choices of their own.
 	made  []Edit
 	later []*Difference
@@ -175,7 +177,7 @@ func (a *adviser) differencesAfter(edits []Edit) []Difference {
 	edited := a.Program.Clone()
 	edited.Operators = slices.Clone(edited.Operators)
 	for _, e := range edits {
-		e.apply(draft{&edited.Description}, cmp.Or(a.Running, &Manifest{}))
+		e.apply(edited, cmp.Or(a.Running, &manifest.Manifest{}))
 	}
 	compared, err := a.compare(edited)
 	if err != nil {
@@ -186,4 +188,9 @@ func (a *adviser) differencesAfter(edits []Edit) []Difference {
 		return !choice.Edits[0].showsInManifest() && slices.ContainsFunc(edits, choice.Edits[0].overrides)
 	}
 	return slices.DeleteFunc(compared.Differences, func(d Difference) bool { return slices.ContainsFunc(d.Choices, isTrusted) })
+}
+
+// depthOf counts the operators that o depends on, so it grows on the way downstream.
+func depthOf(m *manifest.Manifest, o *manifest.Operator) int {
+	return len(m.Upstream(o))
 }

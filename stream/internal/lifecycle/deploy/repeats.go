@@ -1,11 +1,11 @@
 package deploy
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // A reset, a restore or a correction writes results to a topic that already has them, perhaps with other values. That
@@ -16,10 +16,10 @@ import (
 // rewrittenTopics returns [Comparison.Rewritten].
 func (c *comparison) rewrittenTopics() (topics []string) {
 	corrections := c.corrections()
-	for _, sink := range c.new.where((*ManifestOperator).writesTopic) {
-		place := c.new.place(sink)
-		repeatsResults := func(correction Correction) bool { // an outer join only sends the results that it still owes
-			return correction.Output == place && !correction.IsFirst && !areOfJoin(find(c.new.Stores, correction.Store).Windows)
+	for _, sink := range c.new.Where((*manifest.Operator).WritesTopic) {
+		place := c.new.PlaceOf(sink)
+		repeatsResults := func(correction manifest.Correction) bool { // an outer join only sends the results that it still owes
+			return correction.Output == place && !correction.IsFirst && !areOfJoin(c.new.Store(correction.Store).Windows)
 		}
 		isCollectedAgain := c.collects(sink) && slices.Contains(c.old.WrittenOutputs(), place)
 		if slices.ContainsFunc(corrections, repeatsResults) || isCollectedAgain || c.isRefilled(sink) {
@@ -30,36 +30,12 @@ func (c *comparison) rewrittenTopics() (topics []string) {
 }
 
 // isRefilled reports whether a backfill reaches an output that was re-added, or whose table starts over.
-func (c *comparison) isRefilled(sink *ManifestOperator) bool {
+func (c *comparison) isRefilled(sink *manifest.Operator) bool {
 	if c.backfilledFrom(sink.Name) == nil {
 		return false
 	}
 	startsOver := c.existedBefore(sink) && slices.ContainsFunc(c.addedBefore(sink), c.existed)
-	return startsOver || c.old.retired(c.new.place(sink)) != nil
-}
-
-func (o *ManifestOperator) writesTopic() bool { return o.Role == prop.Sink && o.Calls == prop.NoCalls }
-
-// WrittenOutputs returns the places of all outputs that the app has ever had, such as "topic totals". m may be nil.
-func (m *Manifest) WrittenOutputs() (places []string) {
-	if m == nil {
-		return nil
-	}
-	for _, e := range m.outputEntries() {
-		places = append(places, e.Place)
-	}
-	return places
-}
-
-// Callers names the operators that call other systems for the records of some inputs. Sinks don't count. m may be nil.
-func (m *Manifest) Callers(inputs []string) (names []string) {
-	for _, o := range cmp.Or(m, &Manifest{}).Operators {
-		makesCalls := o.Calls == prop.ForEffects || o.Calls == prop.ForAnswers
-		if makesCalls && o.Role != prop.Sink && m.GetsRecordsOf(o.Name, inputs) {
-			names = append(names, o.Name)
-		}
-	}
-	return names
+	return startsOver || c.old.Retired(c.new.PlaceOf(sink)) != nil
 }
 
 // Repeats says what happens in an app if one of its inputs receives records a second time.
@@ -73,40 +49,40 @@ type Repeats struct {
 // FollowRepeats returns a function that follows an input's repeated records through the program. That function leaves out
 // what it has reported for earlier inputs. So all calls together take linear time, even if another app has written its
 // plan to slow them down.
-func (d *Description) FollowRepeats() func(topic string) Repeats {
-	sources, receivers := map[string][]*ManifestOperator{}, map[string][]*ManifestOperator{}
-	for i := range d.Operators {
-		o := &d.Operators[i]
+func FollowRepeats(m *manifest.Manifest) func(topic string) Repeats {
+	sources, receivers := map[string][]*manifest.Operator{}, map[string][]*manifest.Operator{}
+	for i := range m.Operators {
+		o := &m.Operators[i]
 		if o.Role == prop.Source {
 			sources[o.Topic] = append(sources[o.Topic], o)
 		}
-		for _, sender := range o.senders() {
+		for _, sender := range o.Senders() {
 			receivers[sender] = append(receivers[sender], o)
 		}
 	}
 	var r Repeats
 	// asRows is set while the records are a table's updates, each of which replaces the key's previous one.
 	type visit struct {
-		operator *ManifestOperator
+		operator *manifest.Operator
 		asRows   bool
 	}
 	seen := map[visit]bool{}
-	var follow func(o *ManifestOperator, asRows bool)
-	follow = func(o *ManifestOperator, asRows bool) {
+	var follow func(o *manifest.Operator, asRows bool)
+	follow = func(o *manifest.Operator, asRows bool) {
 		if seen[visit{o, asRows}] {
 			return
 		}
 		seen[visit{o, asRows}] = true
 		switch {
-		case d.isEntity(o): // it recognizes repeated commands
+		case m.IsEntity(o): // it recognizes repeated commands
 			return
-		case o.writesTopic():
+		case o.WritesTopic():
 			r.PassedOn = append(r.PassedOn, o.Topic)
 		case o.Past == prop.LatestRow:
 			asRows = true
 		case o.Emits == prop.Updates, o.Emits == prop.WindowUpdates:
 			asRows = false
-		case !asRows && o.accumulates():
+		case !asRows && accumulates(o):
 			r.Counters = append(r.Counters, fmt.Sprintf("operator %q", o.Name))
 			return
 		}
@@ -124,9 +100,9 @@ func (d *Description) FollowRepeats() func(topic string) Repeats {
 }
 
 // accumulates reports whether each of a stream's records adds to an operator's state or to its target.
-func (o *ManifestOperator) accumulates() bool {
+func accumulates(o *manifest.Operator) bool {
 	combinesRecords := o.Past == prop.AllPast || o.Past == prop.InWindows
-	return o.AppendOnly || (combinesRecords && !o.onlyHolds())
+	return o.AppendOnly || (combinesRecords && !o.OnlyHolds())
 }
 
 // AcceptedForRollback returns the apps that may receive duplicates because the deploy undoes one that had that consent.

@@ -5,14 +5,15 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Rescaled returns a copy of the manifest in which some topics, and the stores that they feed, have a new partition count.
-func (m *Manifest) Rescaled(topics []string, partitions int32) *Manifest {
+func Rescaled(m *manifest.Manifest, topics []string, partitions int32) *manifest.Manifest {
 	next := m.Clone()
 	next.RescaledTo = partitions
 	isSplit := func(topic string) bool { return slices.Contains(topics, topic) }
-	for _, list := range [][]ManifestTopic{next.Topics, next.Repartitions} {
+	for _, list := range [][]manifest.Topic{next.Topics, next.Repartitions} {
 		for i := range list {
 			if isSplit(list[i].Topic) {
 				list[i].Partitions = partitions
@@ -32,22 +33,22 @@ func (m *Manifest) Rescaled(topics []string, partitions int32) *Manifest {
 //
 // A copy has all of its original's rows and tombstones. So unlike after a rebuild, the stores keep their history, and
 // whatever refers to an original now refers to its copy.
-func (m *Manifest) WithCopies(changelogs []string, id string) *Manifest {
+func WithCopies(m *manifest.Manifest, changelogs []string, id string) *manifest.Manifest {
 	next := m.Clone()
 	copies := map[string]string{}
 	for i, original := range m.Stores {
 		if !slices.Contains(changelogs, original.Changelog) {
 			continue
 		}
-		next.Stores[i].setRebuild(m.App, id)
+		next.Stores[i].SetRebuild(m.App, id)
 		copies[original.Changelog] = next.Stores[i].Changelog
-		original.Name = next.retiredName(&original)
+		original.Name = retiredName(next, &original)
 		next.RetiredStores = append(next.RetiredStores, original)
-		if !original.isIndex() { // like any retired store, it needs an entry, but nothing can ever resume it
-			next.put(Entry{Place: storePlace(original.Name), MissedUntil: plan.NoTime, End: Forgotten})
+		if !original.IsIndex() { // like any retired store, it needs an entry, but nothing can ever resume it
+			next.Put(manifest.Entry{Place: manifest.StorePlace(original.Name), MissedUntil: plan.NoTime, End: manifest.Forgotten})
 		}
 	}
-	next.sortOwn()
+	next.SortLists()
 
 	followCopies := func(byStore map[string]string) map[string]string {
 		byStore = maps.Clone(byStore)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // A rescale leaves a key's older input records in its previous partition. A rebuild normally reads them from there, see
@@ -12,7 +13,7 @@ import (
 
 // retraces reports whether the rebuild reads an input's older records from their keys' previous partitions. An entity's
 // events don't need that, because all of their readers follow a [checkpoint.Lineage].
-func (c *comparison) retraces(input *ManifestTopic) bool {
+func (c *comparison) retraces(input *manifest.Topic) bool {
 	return input.DisorderMS == 0 && !c.new.ReadsEvents(input.Topic) && checkpoint.CanRetrace(c.history.Commits[input.Topic], input.Partitions)
 }
 
@@ -29,7 +30,7 @@ func (c *comparison) retracedAmong(inputs []string) map[string]int32 {
 
 // checkRescaled checks that an input's records would reach the tasks that now own their keys. replayed lists the operators
 // that the rebuild runs.
-func (c *comparison) checkRescaled(topic string, replayed []*ManifestOperator) obstacle {
+func (c *comparison) checkRescaled(topic string, replayed []*manifest.Operator) obstacle {
 	if c.new.ReadsEvents(topic) { // if the source can't follow the lineage, the check of its keys refuses the deploy
 		return obstacle{}
 	}
@@ -46,7 +47,7 @@ func (c *comparison) checkRescaled(topic string, replayed []*ManifestOperator) o
 			hasMovedRecords = true
 		}
 	}
-	reliesOnPartitions := func(o *ManifestOperator) bool { return o.NeedsKey() && c.new.readsDirectly(o.Name, topic) }
+	reliesOnPartitions := func(o *manifest.Operator) bool { return o.NeedsKey() && readsDirectly(c.new, o.Name, topic) }
 	input := c.new.Input(topic)
 	if hasMovedRecords && !c.retraces(input) && slices.ContainsFunc(replayed, reliesOnPartitions) {
 		return because("a rescale has left the older records of topic %s in their keys' previous partitions", topic).

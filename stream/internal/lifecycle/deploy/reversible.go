@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Rollback is the verdict on starting the previous program again after a deploy. It assumes that the input since the deploy is
@@ -29,10 +30,10 @@ const Irreversible = "starting the previous program won't undo this deploy"
 
 // NeedsRollbackVerdict reports whether the deploy is accepted, and replaces a program that could return.
 func (c *Comparison) NeedsRollbackVerdict() bool {
-	if !c.Running.IsRecorded() || c.Running.hasLostStore() || ClassOf(c.Differences) == Incompatible {
+	if !c.Running.IsRecorded() || hasLostStore(c.Running) || ClassOf(c.Differences) == Incompatible {
 		return false
 	}
-	return !c.Change.isRollback() && c.Running.programID() != c.Program.programID()
+	return !c.Change.isRollback() && programID(c.Running) != programID(c.Program)
 }
 
 // JudgeRollback sets c.Rollback, and explains any verdict but the best. It records the deploy in a copy of the ledger, and
@@ -45,16 +46,16 @@ func (c *Comparison) JudgeRollback(history *History) {
 	deployed, previous := reverse.Running, reverse.Program
 	c.RewrittenByRollback = reverse.Rewritten
 	drainer, whyDrain := reverse.whyNeedsDrain()
-	reverse.JudgeLosses(FormerRunning(deployed.Structure() != previous.Structure()), nil)
+	reverse.JudgeLosses(FormerRunning(Structure(deployed) != Structure(previous)), nil)
 
 	c.Rollback = RollbackWorks
 	for _, d := range reverse.Decisions {
-		if d.Action == StartEmpty && d.obstacle.why != "" && find(previous.Stores, d.Store).IsReplaceable() {
-			c.WarnOfRollback(RollbackIncomplete, find(previous.Stores, d.Store).Operator, "its store would start empty, because "+d.obstacle.why)
+		if d.Action == StartEmpty && d.obstacle.why != "" && previous.Store(d.Store).IsReplaceable() {
+			c.WarnOfRollback(RollbackIncomplete, previous.Store(d.Store).Operator, "its store would start empty, because "+d.obstacle.why)
 		}
 	}
-	for _, sink := range previous.sinks() {
-		if previous.needsCollector(sink) && c.Change.collects(sink) && !reverse.Change.collects(sink) {
+	for _, sink := range previous.Sinks() {
+		if needsCollector(previous, sink) && c.Change.collects(sink) && !reverse.Change.collects(sink) {
 			c.WarnOfRollback(RollbackIncomplete, sink.Name, "the output would keep this program's results, until you raise its topology.Version")
 		}
 	}
@@ -62,14 +63,14 @@ func (c *Comparison) JudgeRollback(history *History) {
 		c.WarnOfRollback(RollbackRefused, d.Operator, d.What)
 	}
 	for _, was := range previous.Entities {
-		if t, found := deployed.eventUnknownTo(was); found {
+		if t, found := eventUnknownTo(deployed, was); found {
 			c.WarnOfRollback(RollbackRefused, was.Name, "that program can't read the "+t.String()+" once this one has recorded it")
 		}
 	}
 	if c.Rollback != RollbackWorks {
 		return
 	}
-	if refused := Refusals(c.reversed(history, TopicsOf(c.PlacesToNote())).Differences); refused != nil {
+	if refused := Refusals(c.reversed(history, manifest.TopicsOf(c.PlacesToNote())).Differences); refused != nil {
 		c.noteDrain(refused[0].Operator, "the previous program finishes its records in flight before this deploy",
 			"if it has been killed, first run it with --drain; the log will warn you if it has left any records")
 	}
@@ -106,14 +107,14 @@ func (c *Comparison) reversed(history *History, leftInFlight []string) *Comparis
 	later.LostTombstones = nil
 
 	previous := c.Running.Clone()
-	previous.Ledger = Ledger{}
+	previous.Ledger = manifest.Ledger{}
 	for i, t := range previous.Topics {
-		if now := c.Program.topic(t); now != nil { // a recorded manifest lacks the facts that each start reads from the cluster
+		if now := c.Program.SameTopic(t); now != nil { // a recorded manifest lacks the facts that each start reads from the cluster
 			previous.Topics[i].Compacted = now.Compacted
 			previous.Topics[i].Formats = now.Formats
 		}
 	}
-	return NewComparison(deployed.withChangelogsOf(deployed), previous, &later)
+	return NewComparison(withChangelogsOf(deployed, deployed), previous, &later)
 }
 
 // whyNeedsDrain returns the first reason why a deploy can be refused if the running program stops in the middle of its
@@ -131,7 +132,7 @@ func (c *Comparison) whyNeedsDrain() (operator, why string) {
 		pin := c.Rebuild.Closing[name]
 		emitsInSteps := pin.MustMatch && (pin.Serving.Windows.Sliced || areOfJoin(pin.Serving.Windows))
 		if emitsInSteps || c.Rebuild.Expiring[name].MustMatch {
-			store := find(c.Program.Operators, name).Store
+			store := c.Program.Operator(name).Store
 			return name, fmt.Sprintf("store %q must have emitted all results that are due", store)
 		}
 	}
@@ -139,7 +140,7 @@ func (c *Comparison) whyNeedsDrain() (operator, why string) {
 }
 
 // advanced returns the commits after a program has finished its backfills, and has read one more record in each partition.
-func (c Commits) advanced(m *Manifest) Commits {
+func (c Commits) advanced(m *manifest.Manifest) Commits {
 	later := Commits{}
 	for topic, partitions := range c {
 		later[topic] = slices.Clone(partitions)
@@ -159,8 +160,8 @@ func (c Commits) advanced(m *Manifest) Commits {
 }
 
 // eventUnknownTo returns one of the program's event types that an earlier version of the entity would misread.
-func (d *Description) eventUnknownTo(was entityinfo.Entity) (entityinfo.Type, bool) {
-	for _, now := range d.Entities {
+func eventUnknownTo(m *manifest.Manifest, was entityinfo.Entity) (entityinfo.Type, bool) {
+	for _, now := range m.Entities {
 		for _, t := range now.Types {
 			if _, misreads := was.Change(t); misreads && now.Name == was.Name && t.Kind == entityinfo.EventKind {
 				return t, true

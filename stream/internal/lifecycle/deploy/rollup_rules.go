@@ -7,12 +7,13 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // rollupRules compares the rules of the rollups that both plans have.
 func (c *comparison) rollupRules() {
 	for _, now := range c.new.Operators {
-		was := find(c.old.Operators, now.Name)
+		was := c.old.Operator(now.Name)
 		if was == nil {
 			continue
 		}
@@ -68,16 +69,16 @@ func namesBeyond(r, other *rollupinfo.Rule) string {
 	return strings.Join(names, ", ")
 }
 
-// Rewound returns the event time up to which an app's rollups have written results, given its commits before a reset
+// RewoundTime returns the event time up to which an app's rollups have written results, given its commits before a reset
 // or restore. It returns 0 if the app has no rollup.
-func (d *Description) Rewound(from Commits) (time int64) {
-	if !slices.ContainsFunc(d.Operators, func(o ManifestOperator) bool { return len(o.Rules) > 0 }) {
+func RewoundTime(m *manifest.Manifest, from Commits) (time int64) {
+	if !slices.ContainsFunc(m.Operators, func(o manifest.Operator) bool { return len(o.Rules) > 0 }) {
 		return 0
 	}
 	for topic, partitions := range from {
 		for _, c := range partitions {
 			time = max(time, c.Checkpoint.Task.Rewound)
-			if find(d.Repartitions, topic) != nil { // skip input topics, which are ahead of the results
+			if m.Repartition(topic) != nil { // skip input topics, which are ahead of the results
 				time = max(time, c.Checkpoint.Task.StreamTime)
 			}
 		}

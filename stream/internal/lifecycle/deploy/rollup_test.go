@@ -6,17 +6,18 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/serde"
 )
 
 func TestPlanExplainsEditsOfARollupRule(t *testing.T) {
-	manifest := func(rule rollup.Rule) *deploy.Manifest {
+	manifest := func(rule rollup.Rule) *manifest.Manifest {
 		top := topology.New()
 		rollup.Aggregate(top.From(rollup.NewTopic("samples")), "r", rollup.Config{Rules: []rollup.Rule{rule}}).
 			To(topology.NewTopic("results", serde.String, serde.JSON[rollup.Sample]()))
-		return deploy.NewManifest(planOf(t, top).Using(nil), "app", nil)
+		return manifest.New(planOf(t, top).Using(nil), "app", nil)
 	}
 	before := rollup.Rule{
 		Name: "r", Match: `x{job!="b"}`, By: []string{"env"}, Every: []time.Duration{time.Minute},

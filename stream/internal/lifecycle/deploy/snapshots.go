@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Suppose that a Distinct over a week feeds a total, and that a deploy replaces only the total. To catch up, the retired total
@@ -18,10 +19,10 @@ func (c *comparison) takeSnapshots(r *Rebuild) {
 	if c.history == nil {
 		return
 	}
-	retired := slices.DeleteFunc(c.retires(), (*ManifestOperator).onlyHolds)
-	for _, o := range c.old.walk(namesOf(retired), c.old.feeders) {
+	retired := slices.DeleteFunc(c.retires(), (*manifest.Operator).OnlyHolds)
+	for _, o := range c.old.Walk(manifest.NamesOf(retired), c.old.Feeders) {
 		was, now := c.definitions(o)
-		isBounded := !o.mixesRecords() || areOfJoin(o.Windows)
+		isBounded := !mixesRecords(o) || areOfJoin(o.Windows)
 		if was == nil || now == nil || !isBounded || !now.IsReplaceable() || c.decisions[o.Store].Action != Keep {
 			continue
 		}
@@ -40,8 +41,8 @@ func (c *comparison) hasSnapshot(store string) bool {
 }
 
 // isSeeded reports whether the rebuild begins with retired rows in an operator's store: the store catches up, or feeds one that does.
-func (c *comparison) isSeeded(o *ManifestOperator) bool {
-	if o.Store == "" || !slices.Contains(c.new.walk(namesOf(c.storesWith(CatchUp)), c.new.feeders), o) {
+func (c *comparison) isSeeded(o *manifest.Operator) bool {
+	if o.Store == "" || !slices.Contains(c.new.Walk(manifest.NamesOf(c.storesWith(CatchUp)), c.new.Feeders), o) {
 		return false
 	}
 	return !c.hasSnapshot(o.Store) || !c.warmsUpForOutput(o)
@@ -50,13 +51,13 @@ func (c *comparison) isSeeded(o *ManifestOperator) bool {
 // warmsUpForOutput reports whether a rollback recomputes a Distinct from the retained input instead of using its snapshot,
 // because a collected output needs the Distinct's results from before the deploy. The input must still have all records that
 // the Distinct remembered at the bookmarks.
-func (c *comparison) warmsUpForOutput(o *ManifestOperator) bool {
-	needsResults := func(later *ManifestOperator) bool {
-		return slices.Contains(c.new.sinks(), later) && c.wantsCollection(later)
+func (c *comparison) warmsUpForOutput(o *manifest.Operator) bool {
+	needsResults := func(later *manifest.Operator) bool {
+		return slices.Contains(c.new.Sinks(), later) && c.wantsCollection(later)
 	}
-	if o.mixesRecords() || !slices.ContainsFunc(c.new.behind(o.Name), needsResults) {
+	if mixesRecords(o) || !slices.ContainsFunc(c.new.Behind(o.Name), needsResults) {
 		return false
 	}
-	missing := c.new.latestMissing(o, c.history.Truncations)
-	return missing == plan.NoTime || missing+o.Windows.SizeMS <= c.old.Previous.timeIn(c.new.inputsFeeding(o)...)
+	missing := latestMissing(c.new, o, c.history.Truncations)
+	return missing == plan.NoTime || missing+o.Windows.SizeMS <= stoppedAt(c.old.Previous, c.new.InputsFeeding(o)...)
 }

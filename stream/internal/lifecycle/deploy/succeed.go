@@ -5,9 +5,10 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
-// Succession records one [Change] in the app's next manifest. It is the only type that adds to a [Ledger] during a deploy.
+// Succession records one [Change] in the app's next manifest. It is the only type that adds to a [manifest.Ledger] during a deploy.
 // Its own copy of the change has that manifest as the new one.
 type Succession struct {
 	*Change
@@ -19,7 +20,7 @@ type Succession struct {
 }
 
 // Manifest returns the app's next manifest.
-func (s *Succession) Manifest() *Manifest { return s.new }
+func (s *Succession) Manifest() *manifest.Manifest { return s.new }
 
 // Succeed derives the app's next manifest from the program's, by continuing the old manifest's ledger.
 //
@@ -28,9 +29,9 @@ func (s *Succession) Manifest() *Manifest { return s.new }
 func (c Change) Succeed(commits Commits) *Succession {
 	old, m := c.old, c.new.Clone()
 	c.new = m
-	s := &Succession{Change: &c, commits: commits, backfilled: old.backfilled(commits)}
+	s := &Succession{Change: &c, commits: commits, backfilled: backfilledInAll(old, commits)}
 	m.Ranks = keepRanks(m.Ranks, old.Ranks)
-	m.Ledger = Ledger{
+	m.Ledger = manifest.Ledger{
 		Generation:   old.Generation,
 		LastCut:      old.LastCut,
 		Compacted:    merged(old.Compacted, m.Compacted),
@@ -56,12 +57,12 @@ func (c Change) Succeed(commits Commits) *Succession {
 	s.enterPlaces()
 	corrects := s.continueCorrections()
 	resends := s.continueRestore()
-	m.sortOwn()
+	m.SortLists()
 
 	cutsOver := corrects || resends || len(s.replacements) > 0
-	isNew := func(e Entry) bool { return e.Generation == s.generation }
-	hasPast := func(e Entry) bool {
-		return isNew(e) && (len(old.Stores) > 0 || e.MissedUntil != plan.NoTime || e.Rebuilt != NotRebuilt)
+	isNew := func(e manifest.Entry) bool { return e.Generation == s.generation }
+	hasPast := func(e manifest.Entry) bool {
+		return isNew(e) && (len(old.Stores) > 0 || e.MissedUntil != plan.NoTime || e.Rebuilt != manifest.NotRebuilt)
 	}
 	retiresStore := len(s.retires()) > 0 // a rollback must tell the dead letters from before this deploy from later ones
 	if cutsOver || retiresStore || slices.ContainsFunc(m.Entries, hasPast) {
@@ -79,36 +80,36 @@ func (c Change) Succeed(commits Commits) *Succession {
 
 // retiredTopics returns the topics upstream of the stores and outputs that this deploy retires.
 func (s *Succession) retiredTopics() (topics []string) {
-	removed := slices.DeleteFunc(s.old.sinks(), func(sink *ManifestOperator) bool { return s.new.hasPlace(s.old.place(sink)) })
+	removed := slices.DeleteFunc(s.old.Sinks(), func(sink *manifest.Operator) bool { return s.new.HasPlace(s.old.PlaceOf(sink)) })
 	for _, o := range slices.Concat(s.retires(), removed) {
-		topics = append(topics, s.old.topicsBefore(o)...)
+		topics = append(topics, s.old.TopicsBefore(o)...)
 	}
 	return topics
 }
 
 // previous returns a place's entry from before the deploy, brought up to date with the tasks' backfills.
-func (s *Succession) previous(place string) Entry {
-	e := s.old.entry(place)
-	if e.Rebuilt == NotRebuilt && e.Generation <= s.backfilled {
+func (s *Succession) previous(place string) manifest.Entry {
+	e := s.old.Entry(place)
+	if e.Rebuilt == manifest.NotRebuilt && e.Generation <= s.backfilled {
 		e.Generation = 0
 	}
 	return e
 }
 
 // ended returns the entry of a place that the app doesn't write after this deploy.
-func (s *Succession) ended(place string) Entry {
+func (s *Succession) ended(place string) manifest.Entry {
 	e := s.previous(place)
-	if e.End != InUse {
+	if e.End != manifest.InUse {
 		if s.replacesCut {
-			e.End = Forgotten
+			e.End = manifest.Forgotten
 		}
 		return e
 	}
-	e.End = AtLastCut
-	if !s.old.hasPlace(place) { // a reset or a restore can leave a store without its operator
-		e.End = Forgotten
+	e.End = manifest.AtLastCut
+	if !s.old.HasPlace(place) { // a reset or a restore can leave a store without its operator
+		e.End = manifest.Forgotten
 	}
-	if store, isStore := e.store(); isStore {
+	if store, isStore := e.Store(); isStore {
 		e.Held = s.commits.hold(store)
 	} else {
 		s.endOutput(&e)
@@ -120,17 +121,17 @@ func (s *Succession) ended(place string) Entry {
 func (s *Succession) retireStores() {
 	m := s.new
 	for _, was := range slices.Concat(s.old.Stores, s.old.RetiredStores) {
-		isKept := find(m.Stores, was.Name) != nil && !s.isReplaced(was.Name)
+		isKept := m.Store(was.Name) != nil && !s.isReplaced(was.Name)
 		retired := was
-		retired.Name = m.retiredName(&was)
-		if isKept || find(m.RetiredStores, retired.Name) != nil {
+		retired.Name = retiredName(m, &was)
+		if isKept || m.RetiredStore(retired.Name) != nil {
 			continue
 		}
 		m.RetiredStores = append(m.RetiredStores, retired)
-		if !was.isIndex() {
-			e := s.ended(storePlace(was.Name))
-			e.Place = storePlace(retired.Name)
-			m.put(e)
+		if !was.IsIndex() {
+			e := s.ended(manifest.StorePlace(was.Name))
+			e.Place = manifest.StorePlace(retired.Name)
+			m.Put(e)
 		}
 	}
 }
@@ -138,13 +139,13 @@ func (s *Succession) retireStores() {
 // retireTopics records the earlier outputs and repartition topics that the new program lacks.
 func (s *Succession) retireTopics() {
 	m := s.new
-	for _, output := range s.old.outputEntries() {
-		if !m.hasPlace(output.Place) {
-			m.put(s.ended(output.Place))
+	for _, output := range s.old.OutputEntries() {
+		if !m.HasPlace(output.Place) {
+			m.Put(s.ended(output.Place))
 		}
 	}
 	for _, t := range slices.Concat(s.old.Repartitions, s.old.RetiredRepartitions) {
-		if find(m.Repartitions, t.Topic) == nil && find(m.RetiredRepartitions, t.Topic) == nil {
+		if m.AnyRepartition(t.Topic) == nil {
 			m.RetiredRepartitions = append(m.RetiredRepartitions, t)
 		}
 	}
@@ -155,10 +156,10 @@ func (s *Succession) enterPlaces() {
 	m := s.new
 	for i := range m.Operators {
 		o := &m.Operators[i]
-		if m.place(o) == "" || find(m.Entries, m.place(o)) != nil {
+		if m.PlaceOf(o) == "" || m.RecordedEntry(m.PlaceOf(o)) != nil {
 			continue
 		}
-		e := m.completeEntry(o)
+		e := m.CompleteEntry(o)
 		was := s.previous(e.Place)
 		switch {
 		case s.isRebuilt(o.Store), s.receivesHistory(o):
@@ -175,79 +176,79 @@ func (s *Succession) enterPlaces() {
 		}
 		s.continueLag(o, &e)
 		e.FrozenUntil = s.frozenUntil(e.Place)
-		m.put(e)
+		m.Put(e)
 	}
 }
 
 // receivesHistory reports whether the deploy's rebuild has written an operator's output.
-func (s *Succession) receivesHistory(o *ManifestOperator) bool {
-	return o.WithHistory && !s.old.hasPlace(s.new.place(o)) && slices.ContainsFunc(s.new.inputsFeeding(o), s.commits.HasRead)
+func (s *Succession) receivesHistory(o *manifest.Operator) bool {
+	return o.WithHistory && !s.old.HasPlace(s.new.PlaceOf(o)) && slices.ContainsFunc(s.new.InputsFeeding(o), s.commits.HasRead)
 }
 
 // rebuilt amends a complete entry for a place that the rebuild has filled. Only [Succession.Adopt] learns whether the
 // rebuild has covered all records.
-func (s *Succession) rebuilt(o *ManifestOperator, e Entry) Entry {
-	e.Rebuilt = SomeRecords
+func (s *Succession) rebuilt(o *manifest.Operator, e manifest.Entry) manifest.Entry {
+	e.Rebuilt = manifest.SomeRecords
 	e.Generation = s.generation
 	if s.isReplaced(o.Store) {
 		e.MissedUntil = s.replacements[o.Store].missingUntil
 	}
 	if was := s.joinChange(o); areOfJoin(o.Windows) && was != (plan.JoinChange{}) { // the store is new, but the earlier results remain
-		terms := find(s.new.Stores, o.Store).joinTerms()
+		terms := joinTerms(s.new.Store(o.Store))
 		e.Join = plan.JoinChange{First: terms, MissedUntil: e.MissedUntil, At: plan.NoTime, LeftUntil: was.LeftUntil}
 	}
 	if s.isCaughtUp(o.Store) {
-		retired := s.old.entryOfPrevious(o.Store)
-		e.Rebuilt = cmp.Or(retired.Rebuilt, AllRecords) // until the verification finds a skipped record
+		retired := entryOfPrevious(s.old, o.Store)
+		e.Rebuilt = cmp.Or(retired.Rebuilt, manifest.AllRecords) // until the verification finds a skipped record
 		e.Inputs = retired.Inputs
 		e.BeganLate = retired.BeganLate
 		e.HadOtherTTL = retired.HadOtherTTL
 		e.Join = retired.Join
 		e.Lag = retired.Lag
 		e.FormerTypes = retired.FormerTypes
-		e.Unread = s.old.unreadAfterCatchUp(o.Store)
+		e.Unread = unreadAfterCatchUp(s.old, o.Store)
 	}
 	return e
 }
 
 // added amends a complete entry for a place that begins with this deploy.
-func (s *Succession) added(o *ManifestOperator, e Entry) Entry {
+func (s *Succession) added(o *manifest.Operator, e manifest.Entry) manifest.Entry {
 	m := s.new
 	reached := int64(plan.NoTime)
-	if slices.ContainsFunc(m.inputsFeeding(o), s.commits.HasRead) { // otherwise only other inputs have advanced a shared repartition topic
-		reached = s.commits.reached(m.topicsBefore(o))
+	if slices.ContainsFunc(m.InputsFeeding(o), s.commits.HasRead) { // otherwise only other inputs have advanced a shared repartition topic
+		reached = s.commits.reached(m.TopicsBefore(o))
 	}
 	reached = max(reached, s.commits.reached(s.droppedInputs(o)))
 	e.Generation = s.generation
 	e.MissedUntil = s.missedUntil(o, reached)
 
-	store := find(m.Stores, o.Store)
-	inheritsRows := store != nil && (store.Permanent || m.canBeFilled(o))
+	store := m.Store(o.Store)
+	inheritsRows := store != nil && (store.Permanent || m.CanBeFilled(o))
 	e.BeganLate = !inheritsRows && slices.ContainsFunc(e.Inputs, s.isUnderWay)
 	return e
 }
 
 // isUnderWay reports whether the app has already processed some of an input's records.
-func (s *Succession) isUnderWay(in Input) bool {
+func (s *Succession) isUnderWay(in manifest.Input) bool {
 	hasAdvanced := s.commits.HasRead(in.Topic) && len(s.commits.cut(in.Topic)[in.Topic]) > 0
 	return hasAdvanced && !s.isRecreated(in.Topic, "source")
 }
 
 // kept amends a complete entry for a place that keeps its contents.
-func (s *Succession) kept(was, complete Entry) Entry {
+func (s *Succession) kept(was, complete manifest.Entry) manifest.Entry {
 	e := complete
 	e.Rebuilt = was.Rebuilt
 	e.Verified = was.Verified
 	e.Generation = was.Generation
 	e.Unread = was.Unread
 	e.MissedUntil = was.MissedUntil
-	isLate := func(in Input) bool {
-		continues := func(before Input) bool { return before.is(in.Topic, in.TopicID) && !before.IsPassed }
+	isLate := func(in manifest.Input) bool {
+		continues := func(before manifest.Input) bool { return before.Is(in.Topic, in.TopicID) && !before.IsPassed }
 		return !slices.ContainsFunc(was.Inputs, continues) && s.isUnderWay(in)
 	}
 	e.BeganLate = was.BeganLate || slices.ContainsFunc(complete.Inputs, isLate)
 	for _, in := range was.Inputs {
-		if !complete.reads(in.Topic, in.TopicID) {
+		if !complete.Reads(in.Topic, in.TopicID) {
 			in.IsFormer = true
 			in.IsPassed = in.IsPassed || s.new.Input(in.Topic) != nil
 			e.Inputs = append(e.Inputs, in)

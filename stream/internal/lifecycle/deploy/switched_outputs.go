@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Suppose that an output has the customers, and a deploy joins them with their accounts on the way. The output then switches
@@ -15,33 +16,33 @@ import (
 // previous table's changelog. Both have the same keys if both tables are partitioned by Kafka's hash.
 
 // canSwitch reports whether an existing output gets other tables or joins, whose keys and tasks allow such a correction.
-func (c *Change) canSwitch(sink *ManifestOperator) bool {
-	place := c.new.place(sink)
-	if len(c.new.sinksOf(place)) != 1 || len(c.old.sinksOf(place)) != 1 || !lacks(c.old.tablesBefore(place), c.new.tablesIn(place)) {
+func (c *Change) canSwitch(sink *manifest.Operator) bool {
+	place := c.new.PlaceOf(sink)
+	if len(c.new.SinksOf(place)) != 1 || len(c.old.SinksOf(place)) != 1 || !lacks(c.old.TablesBefore(place), tablesIn(c.new, place)) {
 		return false
 	}
-	earlier := c.old.sinksOf(place)[0]
-	if c.previousTable(place) != nil || !c.new.writesPlainTables(sink) || !c.old.writesPlainTables(earlier) {
+	earlier := c.old.SinksOf(place)[0]
+	if c.previousTable(place) != nil || !writesPlainTables(c.new, sink) || !writesPlainTables(c.old, earlier) {
 		return false
 	}
-	for _, former := range c.old.tablesWrittenTo(earlier) {
-		for _, table := range c.new.tablesWrittenTo(sink) {
-			if c.whyNotCorrectable(table, sink, find(c.old.Stores, former.Store)) != "" {
+	for _, former := range tablesWrittenTo(c.old, earlier) {
+		for _, table := range tablesWrittenTo(c.new, sink) {
+			if c.whyNotCorrectable(table, sink, c.old.Store(former.Store)) != "" {
 				return false
 			}
 		}
 	}
-	isWindowed := func(o *ManifestOperator) bool { return o.Past == prop.InWindows } // such keys are partitioned without their window
-	keepsInput := overlaps(c.new.inputsFeeding(sink), c.old.inputsFeeding(earlier))
-	mayMove := keepsInput && !slices.ContainsFunc(slices.Concat(c.old.feedersOf(place), c.new.feedersOf(place)), isWindowed)
+	isWindowed := func(o *manifest.Operator) bool { return o.Past == prop.InWindows } // such keys are partitioned without their window
+	keepsInput := overlaps(c.new.InputsFeeding(sink), c.old.InputsFeeding(earlier))
+	mayMove := keepsInput && !slices.ContainsFunc(slices.Concat(feedersOf(c.old, place), feedersOf(c.new, place)), isWindowed)
 	return mayMove || c.staysInTasks(sink)
 }
 
 // staysInTasks reports whether either program has an output's previous and new tables in the same sub-topology.
-func (c *Change) staysInTasks(sink *ManifestOperator) bool {
-	for _, former := range c.old.tablesWrittenTo(c.old.sinksOf(c.new.place(sink))[0]) {
-		for _, table := range c.new.tablesWrittenTo(sink) {
-			if c.new.shareTasks(former.Store, table.Store) || c.old.shareTasks(former.Store, table.Store) {
+func (c *Change) staysInTasks(sink *manifest.Operator) bool {
+	for _, former := range tablesWrittenTo(c.old, c.old.SinksOf(c.new.PlaceOf(sink))[0]) {
+		for _, table := range tablesWrittenTo(c.new, sink) {
+			if shareTasks(c.new, former.Store, table.Store) || shareTasks(c.old, former.Store, table.Store) {
 				return true
 			}
 		}
@@ -51,13 +52,13 @@ func (c *Change) staysInTasks(sink *ManifestOperator) bool {
 
 // switchedTasks adds a difference for each input whose partitioning matters because an output moves to other tasks.
 func (c *comparison) switchedTasks() {
-	for _, sink := range c.new.sinks() {
+	for _, sink := range c.new.Sinks() {
 		if !c.switches(sink) || c.staysInTasks(sink) {
 			continue
 		}
-		for _, m := range []*Manifest{c.old, c.new} {
+		for _, m := range []*manifest.Manifest{c.old, c.new} {
 			for _, input := range m.Topics {
-				if input.Role == "source" && m.readsDirectly(m.sinksOf(c.new.place(sink))[0].Name, input.Topic) {
+				if input.Role == "source" && readsDirectly(m, m.SinksOf(c.new.PlaceOf(sink))[0].Name, input.Topic) {
 					c.found = append(c.found, Difference{
 						Class: Safe, Operator: sink.Name, isRoutine: true, hashedInput: &input,
 						What: "its rows move to other tasks, which expect Kafka's default partitioner in topic " + input.Topic,
@@ -69,56 +70,56 @@ func (c *comparison) switchedTasks() {
 }
 
 // NeedsKafkaHash returns an input whose keys must be partitioned by Kafka's hash, or nil. refusal applies if they aren't.
-func (d Difference) NeedsKafkaHash() (input *ManifestTopic, refusal Difference) {
+func (d Difference) NeedsKafkaHash() (input *manifest.Topic, refusal Difference) {
 	return d.hashedInput, Refusal(d.Operator, d.What+", but some keys are in other partitions", newOutput(d.Operator, ""))
 }
 
 // writesPlainTables reports whether a sink receives only key-value tables, whose rows wait nowhere on their way.
-func (d *Description) writesPlainTables(sink *ManifestOperator) bool {
-	isSpecial := func(table *ManifestOperator) bool {
-		s := find(d.Stores, table.Store)
+func writesPlainTables(m *manifest.Manifest, sink *manifest.Operator) bool {
+	isSpecial := func(table *manifest.Operator) bool {
+		s := m.Store(table.Store)
 		return s == nil || s.Kind != state.KeyValue.String() || table.CopyOf != ""
 	}
-	return !slices.ContainsFunc(d.pathTo(sink), (*ManifestOperator).makesWait) && !slices.ContainsFunc(d.tablesWrittenTo(sink), isSpecial)
+	return !slices.ContainsFunc(pathTo(m, sink), makesWait) && !slices.ContainsFunc(tablesWrittenTo(m, sink), isSpecial)
 }
 
 // shareTasks reports whether the program has two stores in the same sub-topology.
-func (d *Description) shareTasks(store, other string) bool {
-	a := find(d.Stores, store)
-	b := find(d.Stores, other)
+func shareTasks(m *manifest.Manifest, store, other string) bool {
+	a := m.Store(store)
+	b := m.Store(other)
 	return a != nil && b != nil && slices.Equal(a.Sources, b.Sources)
 }
 
 // leadsToSwitchedOutput reports whether an existing output would lose or blank its rows while a new store is filled.
-func (c *Change) leadsToSwitchedOutput(o *ManifestOperator) bool {
-	return slices.ContainsFunc(c.new.beginTogether(o), func(table *ManifestOperator) bool {
+func (c *Change) leadsToSwitchedOutput(o *manifest.Operator) bool {
+	return slices.ContainsFunc(beginTogether(c.new, o), func(table *manifest.Operator) bool {
 		return slices.ContainsFunc(c.existingOutputs(table), c.canSwitch)
 	})
 }
 
 // switches reports whether the deploy switches an output. For that, its tables must be complete at the cutover.
-func (c *Change) switches(sink *ManifestOperator) bool {
+func (c *Change) switches(sink *manifest.Operator) bool {
 	return c.canSwitch(sink) && len(c.addedBefore(sink)) == 0
 }
 
 // switchCorrections returns all corrections for an output that the deploy switches.
-func (c *Change) switchCorrections(sink *ManifestOperator) (list []Correction) {
-	place := c.new.place(sink)
-	tables := c.new.tablesWrittenTo(sink)
-	for _, former := range c.old.tablesWrittenTo(c.old.sinksOf(place)[0]) {
-		if !c.new.writesRowsTo(former.Store, place) || c.discardsRows(former.Store) {
-			previous := c.nameAfterDeploy(find(c.old.Stores, former.Store))
-			list = append(list, Correction{Store: tables[0].Store, Output: place, Previous: previous, FormerKeys: true})
+func (c *Change) switchCorrections(sink *manifest.Operator) (list []manifest.Correction) {
+	place := c.new.PlaceOf(sink)
+	tables := tablesWrittenTo(c.new, sink)
+	for _, former := range tablesWrittenTo(c.old, c.old.SinksOf(place)[0]) {
+		if !writesRowsTo(c.new, former.Store, place) || c.discardsRows(former.Store) {
+			previous := c.nameAfterDeploy(c.old.Store(former.Store))
+			list = append(list, manifest.Correction{Store: tables[0].Store, Output: place, Previous: previous, FormerKeys: true})
 		}
 	}
 	for _, table := range tables {
-		list = append(list, Correction{Store: table.Store, Output: place})
+		list = append(list, manifest.Correction{Store: table.Store, Output: place})
 	}
 	return list
 }
 
 // writesRowsTo reports whether the program has a store that can correct an output.
-func (d *Description) writesRowsTo(store, place string) bool {
-	s := find(d.Stores, store)
-	return s != nil && slices.Contains(d.placesOf(d.correctedFrom(find(d.Operators, s.Operator))), place)
+func writesRowsTo(m *manifest.Manifest, store, place string) bool {
+	s := m.Store(store)
+	return s != nil && slices.Contains(m.PlacesOf(correctedFrom(m, m.Operator(s.Operator))), place)
 }

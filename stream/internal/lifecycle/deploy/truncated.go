@@ -2,17 +2,17 @@ package deploy
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // A rebuild or a reset may recompute windows from a topic that has lost its beginning. Suppose that an app counts by the hour,
 // and its [checkpoint.Timeline] shows that the deleted records reached 1:50. The output already has the complete count for 1:00,
-// so the app must leave that window out. The ledger records that in [Entry.MissedUntil], as for a store that a deploy has added.
+// so the app must leave that window out. The ledger records that in [manifest.Entry.MissedUntil], as for a store that a deploy has added.
 
 // Truncation describes the records that a partition has lost.
 type Truncation struct {
@@ -39,26 +39,6 @@ func (c Commits) GapBefore(topic string, partition int32, offset int64) checkpoi
 		return checkpoint.Gap{}
 	}
 	return new(commit.Timeline()).Before(offset, checkpoint.TopicTime(c[topic]))
-}
-
-// At returns a partition's commit, or the zero value.
-func (c Commits) At(topic string, partition int32) checkpoint.Commit {
-	if int(partition) >= len(c[topic]) {
-		return checkpoint.Commit{}
-	}
-	return c[topic][partition]
-}
-
-// hasGap reports whether a task has recorded a gap of at least some kind in a topic.
-func (c Commits) hasGap(topic string, kind checkpoint.GapKind) bool {
-	return slices.ContainsFunc(c[topic], func(one checkpoint.Commit) bool { return one.Checkpoint.Timeline.Gap.Kind >= kind })
-}
-
-// RewoundInputs returns the inputs whose state a reset has deleted, and that the app has yet to read again.
-func (c Commits) RewoundInputs() []string {
-	return slices.DeleteFunc(slices.Collect(maps.Keys(c)), func(topic string) bool {
-		return !slices.ContainsFunc(c[topic], func(one checkpoint.Commit) bool { return one.Checkpoint.Reset.FedState })
-	})
 }
 
 // Truncations describes, by topic, what a recomputation lacks if the partitions begin at some offsets. reread has its own commits
@@ -98,10 +78,13 @@ func (h *History) FindTruncations(rebuilt Commits) {
 func (r *Rebuild) Truncations() map[string][]Truncation { return r.compared.history.Truncations }
 
 // NeedsAllOf returns [plan.Deployment.NeedsAllOf]. It leaves out the inputs whose loss has been accepted already.
-func (d *Description) NeedsAllOf(isAccepted func(topic string) bool) []string {
-	return topicsWhere(d.Topics, func(t ManifestTopic) bool {
-		return t.Role == "source" && !t.Compacted && !isAccepted(t.Topic) && len(d.Gaps(map[string]Loss{t.Topic: {Beginning: true}})) > 0
-	})
+func NeedsAllOf(m *manifest.Manifest, isAccepted func(topic string) bool) (topics []string) {
+	for _, t := range m.Topics {
+		if t.Role == "source" && !t.Compacted && !isAccepted(t.Topic) && len(Gaps(m, map[string]Loss{t.Topic: {Beginning: true}})) > 0 {
+			topics = append(topics, t.Topic)
+		}
+	}
+	return topics
 }
 
 // LacksRecordsOf reports whether an app is already doing without some of an input's records, with the consent of its last reset.
@@ -113,18 +96,18 @@ func (c Commits) LacksRecordsOf(topic string) bool { return c.hasGap(topic, chec
 // AcceptsLossIn reports whether the rebuild may continue if retention overtakes it in an input.
 func (r *Rebuild) AcceptsLossIn(topic string) bool {
 	c := r.compared
-	consents := func(o *ManifestOperator) bool { return len(c.choosers(o, plan.FromRetained)) > 0 }
-	return c.history.Losses[topic].Beginning || (slices.ContainsFunc(c.new.named(r.Operators), consents) && !slices.Contains(r.LookedUp, topic))
+	consents := func(o *manifest.Operator) bool { return len(c.choosers(o, plan.FromRetained)) > 0 }
+	return c.history.Losses[topic].Beginning || (slices.ContainsFunc(c.new.Named(r.Operators), consents) && !slices.Contains(r.LookedUp, topic))
 }
 
-// incomplete implements [plan.Deployment.Incomplete].
-func (d *Description) incomplete(topic string, until int64) map[string]int64 {
+// incompleteStores implements [plan.Deployment.Incomplete].
+func incompleteStores(m *manifest.Manifest, topic string, until int64) map[string]int64 {
 	stores := map[string]int64{}
-	for _, o := range d.storeOperators() {
-		if !d.hasWindows(find(d.Stores, o.Store)) || !slices.Contains(d.topicsBefore(o), topic) {
+	for _, o := range m.StoreOperators() {
+		if !hasWindows(m, m.Store(o.Store)) || !slices.Contains(m.TopicsBefore(o), topic) {
 			continue
 		}
-		if time := d.latestMissing(o, lostUntil(until, d.inputsFeeding(o))); time != plan.NoTime {
+		if time := latestMissing(m, o, lostUntil(until, m.InputsFeeding(o))); time != plan.NoTime {
 			stores[o.Store] = time
 		}
 	}
@@ -142,34 +125,34 @@ func lostUntil(time int64, topics []string) map[string][]Truncation {
 
 // LeaveOutTruncated makes the stores that begin empty leave out every window that may lack a lost record, and returns
 // their operators. lost has the truncated partitions by topic.
-func (s *Succession) LeaveOutTruncated(lost map[string][]Truncation) (affected []*ManifestOperator) {
-	for _, o := range s.new.storeOperators() {
-		store := find(s.new.Stores, o.Store)
-		if store.Permanent || !s.new.hasWindows(store) || !s.isAdded(o) {
+func (s *Succession) LeaveOutTruncated(lost map[string][]Truncation) (affected []*manifest.Operator) {
+	for _, o := range s.new.StoreOperators() {
+		store := s.new.Store(o.Store)
+		if store.Permanent || !hasWindows(s.new, store) || !s.isAdded(o) {
 			continue
 		}
-		time := s.new.latestMissing(o, lost)
+		time := latestMissing(s.new, o, lost)
 		if time == plan.NoTime {
 			continue
 		}
 		affected = append(affected, o)
-		e := s.new.entry(s.new.place(o))
+		e := s.new.Entry(s.new.PlaceOf(o))
 		e.MissedUntil = max(e.MissedUntil, time)
-		s.new.put(e)
+		s.new.Put(e)
 	}
 	return affected
 }
 
 // AbandonedWindows describes the open and future windows that would get no result if the app had to reread inputs that have lost
 // some records. commits are the app's offsets before the reset or the restore.
-func (d *Description) AbandonedWindows(lost map[string][]Truncation, commits Commits) (losses []string) {
-	for _, o := range d.storeOperators() {
-		store := find(d.Stores, o.Store)
-		if store.Permanent || !d.hasWindows(store) {
+func AbandonedWindows(m *manifest.Manifest, lost map[string][]Truncation, commits Commits) (losses []string) {
+	for _, o := range m.StoreOperators() {
+		store := m.Store(o.Store)
+		if store.Permanent || !hasWindows(m, store) {
 			continue
 		}
-		missing := d.latestMissing(o, lost)
-		if missing != plan.NoTime && (areSessions(o.Windows) || lastAffected(o.Windows, missing) >= d.closedUntil(store, commits)) {
+		missing := latestMissing(m, o, lost)
+		if missing != plan.NoTime && (areSessions(o.Windows) || lastAffected(o.Windows, missing) >= closedUntil(m, store, commits)) {
 			losses = append(losses, fmt.Sprintf("an input of operator %q has lost its oldest records, so %s", o.Name, leftOut(o.Windows, missing)))
 		}
 	}
@@ -184,11 +167,11 @@ func leftOut(w *plan.Windows, missing int64) string {
 // latestMissing returns the latest event time at which a windowed operator may miss a record, or plan.NoTime. It misses
 // the lost records themselves, and the results that upstream windows leave out. While a Distinct warms up, it can also let duplicates
 // through, so its results don't count either.
-func (d *Description) latestMissing(o *ManifestOperator, lost map[string][]Truncation) int64 {
-	isWindowed := func(o *ManifestOperator) bool { return o.Past == prop.InWindows && o.Windows != nil }
+func latestMissing(m *manifest.Manifest, o *manifest.Operator, lost map[string][]Truncation) int64 {
+	isWindowed := func(o *manifest.Operator) bool { return o.Past == prop.InWindows && o.Windows != nil }
 	latest := int64(plan.NoTime)
 	var warmUp int64
-	for _, from := range d.sendersUntil(o.senders(), isWindowed) {
+	for _, from := range m.SendersUntil(o.Senders(), isWindowed) {
 		if from.Past == prop.OwnResults && from.Windows != nil {
 			warmUp += from.Windows.SizeMS
 		}
@@ -197,7 +180,7 @@ func (d *Description) latestMissing(o *ManifestOperator, lost map[string][]Trunc
 				latest = max(latest, t.latestLost(o.Windows))
 			}
 		} else if isWindowed(from) {
-			if missing := d.latestMissing(from, lost); missing != plan.NoTime {
+			if missing := latestMissing(m, from, lost); missing != plan.NoTime {
 				latest = max(latest, from.Windows.Reach(missing))
 			}
 		}

@@ -2,28 +2,22 @@ package deploy
 
 import (
 	"fmt"
-	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/shape"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
-var goTypeName = regexp.MustCompile(`\b(json|proto)\([^()]*\)`)
-
-// encoding strips the Go type names from a serde's name. Types are compared by shape instead.
-func encoding(serde string) string { return goTypeName.ReplaceAllString(serde, "$1") }
-
-// valueFormat is like [encoding] for a store's values. For a table of an entity's states it keeps the whole name, because
+// valueFormat is like [manifest.Encoding] for a store's values. For a table of an entity's states it keeps the whole name, because
 // nothing else shows the entity's state type, Version and upgrades.
-func (s *ManifestStore) valueFormat() string {
+func valueFormat(s *manifest.Store) string {
 	if entityinfo.IsStatesFormat(s.Value) {
 		return s.Value
 	}
-	return encoding(s.Value)
+	return manifest.Encoding(s.Value)
 }
 
 // layout returns the wrapper in which an operator stores the user's types, such as "change" for "change(int64)". It
@@ -44,9 +38,9 @@ type contents struct {
 	types      []plan.StoredType
 }
 
-// contents returns the formats that a later plan may find in the topic. It omits partial aggregates if the
+// topicContents returns the formats that a later plan may find in the topic. It omits partial aggregates if the
 // aggregation has changed, because their type is then compared as part of their own store.
-func (t *ManifestTopic) contents(later *ManifestTopic) contents {
+func topicContents(t *manifest.Topic, later *manifest.Topic) contents {
 	return contents{t.Key, t.Value, slices.DeleteFunc(slices.Clone(t.Types), func(stored plan.StoredType) bool {
 		return stored.Role == plan.PartialsRole && (!t.Combined || t.Partials != later.Partials)
 	})}
@@ -86,7 +80,7 @@ func (c typeComparison) compare(was, now contents) {
 		return
 	}
 	before := len(c.found)
-	if encoding(was.key) != encoding(now.key) {
+	if manifest.Encoding(was.key) != manifest.Encoding(now.key) {
 		changed("keys", was.key, now.key)
 	}
 	if layout(was.value, was.types) != layout(now.value, now.types) {
@@ -110,7 +104,7 @@ func (c typeComparison) compare(was, now contents) {
 // misreads reports that the new program can't read the stored data. For a topic, that matters only if it has unread
 // records, which package plantopic checks.
 func (c typeComparison) misreads(what string, choices ...Choice) {
-	d := Difference{Class: Incompatible, Operator: c.operator, Topics: TopicsOf([]Place{{Topic: c.topic}}), What: c.prefix + what, Choices: choices}
+	d := Difference{Class: Incompatible, Operator: c.operator, Topics: manifest.TopicsOf([]manifest.WaitingPlace{{Topic: c.topic}}), What: c.prefix + what, Choices: choices}
 	if c.drains {
 		d = Difference{Class: Safe, Operator: d.Operator, Topics: d.Topics, What: d.What, Do: mustFinishWaiting, forgetsWaiting: true, instead: choices}
 	}
@@ -121,7 +115,7 @@ func (c typeComparison) misreads(what string, choices ...Choice) {
 var keepSerdeName = Manual("give it its old name with serde.WithName").If("only the name of the serde has changed")
 
 func (c typeComparison) keys(was, now plan.TypeVersion, role string) {
-	if encoding(was.Serde) != encoding(now.Serde) {
+	if manifest.Encoding(was.Serde) != manifest.Encoding(now.Serde) {
 		c.misreads(fmt.Sprintf("the serde of its %s changed from %s to %s", role, was.Serde, now.Serde), Manual("keep the previous serde").Keeping())
 	} else if text, _ := shape.Summarize(shape.Compare(was.Shape, now.Shape, false)); text != "" {
 		c.misreads(fmt.Sprintf("the type of its %s has changed: %s", role, text),
@@ -175,7 +169,7 @@ func (c typeComparison) version(role string, was, now plan.TypeVersion, current 
 	text, misreads := shape.Summarize(changes)
 	addsField := slices.ContainsFunc(changes, func(change shape.Change) bool { return change.Field != "" && !change.Misreads })
 	migrate := NewEdit(AddMigration, c.operator, max(current+1, c.nextMigration))
-	switch otherSerde := encoding(was.Serde) != encoding(now.Serde); {
+	switch otherSerde := manifest.Encoding(was.Serde) != manifest.Encoding(now.Serde); {
 	case otherSerde && migrated:
 		c.misreads(fmt.Sprintf("version %d of its %s was written as %s, but the migration reads it as %s", now.Number, role, was.Serde, now.Serde),
 			Manual("pass the previous serde to MigrateFrom(%d, ...)", now.Number+1).Keeping())
@@ -200,34 +194,21 @@ func onlyAddsFields(was, now shape.Shape) bool {
 	return !slices.ContainsFunc(shape.Compare(was, now, false), func(change shape.Change) bool { return change.Field == "" || change.Misreads })
 }
 
-// LastingFormats returns the part of a manifest that describes data which survives a reset: the Permanent stores that
-// hold the user's types, including retired ones, the [Manifest.WrittenRows], and what the ledger says about inputs and outputs.
-// It returns nil if there is nothing to remember.
-func (m *Manifest) LastingFormats() *Manifest {
-	stores := slices.DeleteFunc(slices.Concat(m.Stores, m.RetiredStores), func(s ManifestStore) bool { return !s.Permanent || len(s.Types) == 0 })
-	stores = append(stores, m.WrittenRows()...)
-	ledger := m.lasting()
-	if len(stores) == 0 && reflect.ValueOf(ledger).IsZero() {
-		return nil
-	}
-	return &Manifest{Format: ManifestFormat, App: m.App, Stores: stores, Ledger: ledger}
-}
-
 // FormatConflicts returns a refusal for each Permanent store whose rows the program would misread, and for each output
-// that holds windows of another size. stored is from [Manifest.LastingFormats], and may be nil.
-func (m *Manifest) FormatConflicts(stored *Manifest) []Difference {
+// that holds windows of another size. stored is from [manifest.Manifest.LastingFormats], and may be nil.
+func FormatConflicts(m *manifest.Manifest, stored *manifest.Manifest) []Difference {
 	if stored == nil {
 		return nil
 	}
 	c := &comparison{Change: NewChange(stored, m)}
 	for _, now := range m.Stores {
-		was := findFunc(stored.Stores, func(was ManifestStore) bool { return was.Changelog == now.Changelog })
+		was := findFunc(stored.Stores, func(was manifest.Store) bool { return was.Changelog == now.Changelog })
 		if !now.Permanent || len(now.Types) == 0 || was == nil {
 			continue
 		}
 		prefix := fmt.Sprintf("store %q is Permanent, so even a reset keeps its rows: ", now.Name)
 		typeComparison{differenceList: &c.differenceList, operator: now.Operator, topic: now.Changelog, prefix: prefix, takesNewFields: true}.
-			compare(was.contents(), now.contents())
+			compare(storeContents(was), storeContents(&now))
 	}
 	c.found = slices.DeleteFunc(c.found, func(d Difference) bool { return d.Class != Incompatible })
 	for i, d := range c.found {
@@ -235,20 +216,4 @@ func (m *Manifest) FormatConflicts(stored *Manifest) []Difference {
 	}
 	c.resizedOutputs()
 	return c.found
-}
-
-// FirstPredecessor returns the argument for [Change.From] if an app has no plan yet. It passes on the formats that a
-// reset has saved, so that a later deploy can check the stores and outputs that m doesn't use. saved may be nil.
-func (m *Manifest) FirstPredecessor(saved *Manifest) *Manifest {
-	predecessor := &Manifest{App: m.App}
-	if saved == nil {
-		return predecessor
-	}
-	predecessor.Ledger = saved.lasting()
-	for _, s := range saved.Stores {
-		if find(m.Stores, s.Name) == nil && !m.Uses(s.Changelog) {
-			predecessor.RetiredStores = append(predecessor.RetiredStores, s)
-		}
-	}
-	return predecessor
 }

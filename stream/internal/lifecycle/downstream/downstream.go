@@ -2,7 +2,7 @@
 // from repeating calls.
 //
 // It reads the manifests of the cluster's apps, and follows the repeated results from app to app until an operator
-// accumulates them; see [deploy.Description.FollowRepeats]. It can't see other Kafka consumers. If ACLs may hide some apps
+// accumulates them; see [deploy.FollowRepeats]. It can't see other Kafka consumers. If ACLs may hide some apps
 // from the client, it warns of that.
 package downstream
 
@@ -26,6 +26,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // concurrentReads limits how many manifests are read at once.
@@ -187,7 +188,7 @@ func reachedTopics(first []string, apps []*app) []string {
 }
 
 func (a *app) followRepeats() func(topic string) deploy.Repeats {
-	follow := cmp.Or(a.Manifest, &deploy.Manifest{}).FollowRepeats()
+	follow := deploy.FollowRepeats(cmp.Or(a.Manifest, &manifest.Manifest{}))
 	return func(topic string) deploy.Repeats {
 		if slices.Contains(a.dismissed, topic) {
 			return deploy.Repeats{}

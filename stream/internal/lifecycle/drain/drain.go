@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
@@ -65,28 +65,28 @@ func (d *Drain) AwaitDrained(ctx context.Context, rest, resume func()) bool {
 	return false
 }
 
-func (d *Drain) lookAtDrain(ctx context.Context) (waiting []deploy.Place, drained bool, err error) {
-	manifest := d.Topics.Manifest()
+func (d *Drain) lookAtDrain(ctx context.Context) (waiting []manifest.WaitingPlace, drained bool, err error) {
+	m := d.Topics.Manifest()
 	read, _, _ := d.Topics.Plan().Topics(d.App)
-	s, err := d.Poller.Try(ctx, plantopic.Query{Ends: append(deploy.TopicsOf(manifest.Places()), read...)})
+	s, err := d.Poller.Try(ctx, plantopic.Query{Ends: append(manifest.TopicsOf(m.WaitingPlaces()), read...)})
 	if err != nil {
 		return nil, false, err
 	}
-	s, _ = plantopic.InspectPlaces(ctx, d.Client, s, manifest.Places()).Draining(d.Topics.Plan(), d.App)
-	waiting, drained = s.Drained(manifest)
+	s, _ = plantopic.InspectPlaces(ctx, d.Client, s, m.WaitingPlaces()).Draining(d.Topics.Plan(), d.App)
+	waiting, drained = s.Drained(m)
 	return waiting, drained && ctx.Err() == nil, nil
 }
 
 // InFlight describes the records that a drain has yet to finish.
 type InFlight struct {
 	// Places lists the topics and stores that hold unfinished records.
-	Places []deploy.Place
+	Places []manifest.WaitingPlace
 	// Progress is a sum of offsets that changes when the app reads a record or finishes a call.
 	Progress int64
 }
 
 // InFlight looks for records in some places, in the same way as the start of a changed program does.
-func (d *Drain) InFlight(ctx context.Context, places []deploy.Place) (InFlight, error) {
+func (d *Drain) InFlight(ctx context.Context, places []manifest.WaitingPlace) (InFlight, error) {
 	s, err := plantopic.ReadPlaces(ctx, d.Client, d.App, places)
 	if err != nil {
 		return InFlight{}, err
@@ -97,7 +97,7 @@ func (d *Drain) InFlight(ctx context.Context, places []deploy.Place) (InFlight, 
 			found.Progress += p.Committed + max(p.Committed, p.Checkpoint.Input.ReadUntil())
 		}
 	}
-	for _, topic := range deploy.TopicsOf(places) {
+	for _, topic := range manifest.TopicsOf(places) {
 		for _, end := range s.Ends(topic) {
 			found.Progress += end
 		}

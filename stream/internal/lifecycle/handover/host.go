@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
 	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // host implements [transition.Host].
@@ -85,7 +86,7 @@ func (h *host) NeedsDrain(ctx context.Context, targets plan.Offsets) (_ bool, er
 		h.progress = progress
 		h.progressAt = time.Now()
 	}
-	isRequired := func(p deploy.Place) bool { return slices.Contains(places.Required, p) }
+	isRequired := func(p manifest.WaitingPlace) bool { return slices.Contains(places.Required, p) }
 	if slices.ContainsFunc(inFlight.Places, isRequired) || (remaining > 0 && h.cut.IsRequired()) {
 		return true, nil
 	}

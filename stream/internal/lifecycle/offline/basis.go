@@ -14,9 +14,9 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // App is an app on which commands operate.
@@ -195,7 +195,7 @@ func (b *Basis) lacksTransactions(ctx context.Context) (bool, error) {
 		b.app.Log.Warn().Err(err).Msg("transactions aren't available, so make sure that this command has exited before you start the app")
 		return true, nil
 	case isDenied:
-		return false, fmt.Errorf("%w: %s", err, deploy.GrantAdvice)
+		return false, fmt.Errorf("%w: %s", err, manifest.GrantAdvice)
 	}
 	return false, err
 }

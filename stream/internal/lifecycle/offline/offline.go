@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // CheckStopped returns an error if the app's consumer group still has members.
@@ -52,7 +52,7 @@ func CheckDeletable(ctx context.Context, c *client.Client, names []string) error
 		return err
 	}
 	if len(denied) > 0 {
-		return fmt.Errorf("%w to delete the topics %s: %s", client.ErrNotAuthorized, strings.Join(denied, ", "), deploy.GrantAdvice)
+		return fmt.Errorf("%w to delete the topics %s: %s", client.ErrNotAuthorized, strings.Join(denied, ", "), manifest.GrantAdvice)
 	}
 	found, err := c.FindTopics(ctx, names)
 	if err != nil {

@@ -12,11 +12,12 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
-// KeyedOutputs returns [deploy.Manifest.KeyedOutputs], including the topics that only the cluster knows to be compacted. found
+// KeyedOutputs returns [deploy.KeyedOutputs], including the topics that only the cluster knows to be compacted. found
 // has the cluster's topics.
-func KeyedOutputs(ctx context.Context, c *client.Client, m *deploy.Manifest, found map[string]*client.Topic) ([]deploy.KeyedOutput, error) {
+func KeyedOutputs(ctx context.Context, c *client.Client, m *manifest.Manifest, found map[string]*client.Topic) ([]deploy.KeyedOutput, error) {
 	for i, t := range m.Topics {
 		if t.Role != "sink" || found[t.Topic] == nil {
 			continue
@@ -27,7 +28,7 @@ func KeyedOutputs(ctx context.Context, c *client.Client, m *deploy.Manifest, fou
 		}
 		m.Topics[i].Compacted = strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact")
 	}
-	outputs := m.KeyedOutputs()
+	outputs := deploy.KeyedOutputs(m)
 	for i, o := range outputs {
 		if found[o.SinkTopic] == nil {
 			continue
@@ -36,7 +37,7 @@ func KeyedOutputs(ctx context.Context, c *client.Client, m *deploy.Manifest, fou
 		if err != nil {
 			return nil, err
 		}
-		outputs[i].IsBehind = plantopic.InspectPlaces(ctx, c, s, []deploy.Place{{Topic: o.SinkTopic}}).HasRecords(o.SinkTopic)
+		outputs[i].IsBehind = plantopic.InspectPlaces(ctx, c, s, []manifest.WaitingPlace{{Topic: o.SinkTopic}}).HasRecords(o.SinkTopic)
 	}
 	return outputs, nil
 }
@@ -72,7 +73,7 @@ func DeletesRows(outputs []string) string {
 		", unless a table's key type, window or partition count has changed"
 }
 
-// KeepsRows warns about [deploy.Description.UncorrectableOutputs].
+// KeepsRows warns about [deploy.UncorrectableOutputs].
 func KeepsRows(outputs []string) string {
 	return "outdated rows will stay in " + strings.Join(outputs, ", ") + ", because the app can't tell which rows it has written " +
 		"there or can't delete them: if the results have changed, delete those rows yourself, or write to a new topic or sink"
@@ -84,7 +85,7 @@ func LastCopy(output, input string) string {
 		"the rows that only those records have produced, and lower or replace the others", output, input)
 }
 
-// keepWrittenRows fills the [deploy.Manifest.WrittenRows] from the changelogs that are about to be deleted. If it is repeated,
+// keepWrittenRows fills the [manifest.Manifest.WrittenRows] from the changelogs that are about to be deleted. If it is repeated,
 // it appends the same records again, which does no harm.
 func (op *Operation) keepWrittenRows(ctx context.Context, obsolete map[string]*client.Topic) error {
 	lasting, err := plantopic.LastingFormatsOf(op.Record())
@@ -107,7 +108,7 @@ func (op *Operation) keepWrittenRows(ctx context.Context, obsolete map[string]*c
 }
 
 // copyRows copies a changelog. The copy isn't compacted, so it never forgets a deleted key.
-func (op *Operation) copyRows(ctx context.Context, changelog *client.Topic, to deploy.ManifestStore) error {
+func (op *Operation) copyRows(ctx context.Context, changelog *client.Topic, to manifest.Store) error {
 	if err := op.Step(ctx, "keeping the keys of topic "+changelog.Name); err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Beginnings records, by topic, the offsets at which sources with [plan.Latest] began on the app's first start.
@@ -141,7 +141,7 @@ func BeginsAt(ctx context.Context, c *client.Client, app string, partitions []cl
 // TopicID formats a topic ID in hexadecimal, as it is stored in the plan topic.
 func TopicID(id [16]byte) string { return fmt.Sprintf("%x", id) }
 
-// ManifestID formats a topic ID for [deploy.ManifestTopic.ID]. It returns "" if the cluster has no topic IDs.
+// ManifestID formats a topic ID for [manifest.Topic.ID]. It returns "" if the cluster has no topic IDs.
 func ManifestID(id [16]byte) string {
 	if id == [16]byte{} {
 		return ""
@@ -150,7 +150,7 @@ func ManifestID(id [16]byte) string {
 }
 
 // RanWithOther reports whether a manifest shows that its app last ran with another topic of this name, which had a different ID.
-func RanWithOther(m *deploy.Manifest, topic string, id [16]byte) bool {
-	isOther := func(t deploy.ManifestTopic) bool { return t.Topic == topic && t.ID != "" && t.ID != ManifestID(id) }
+func RanWithOther(m *manifest.Manifest, topic string, id [16]byte) bool {
+	isOther := func(t manifest.Topic) bool { return t.Topic == topic && t.ID != "" && t.ID != ManifestID(id) }
 	return slices.ContainsFunc(m.Topics, isOther)
 }

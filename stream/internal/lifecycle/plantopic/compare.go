@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // CompareOptions are the options of [Compare].
@@ -25,10 +26,10 @@ type CompareOptions struct {
 // Compare compares a program's plan with the plan that its app ran last. running may be nil. Unlike
 // [deploy.NewComparison], Compare consults the cluster: it removes deleted topics from running, and refuses a plan
 // that would abandon waiting records.
-func Compare(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.Comparison, error) {
+func Compare(ctx context.Context, c *client.Client, running, program *manifest.Manifest, o CompareOptions) (*deploy.Comparison, error) {
 	var structure uint64
 	if running.IsRecorded() {
-		structure = running.Structure() // before ForgetDeleted, so that it matches the running processes
+		structure = deploy.Structure(running) // before ForgetDeleted, so that it matches the running processes
 		if err := ForgetDeleted(ctx, c, running); err != nil {
 			return nil, err
 		}
@@ -60,7 +61,7 @@ func Compare(ctx context.Context, c *client.Client, running, program *deploy.Man
 			return nil, err
 		}
 	}
-	err = settleDifferences(ctx, c, compared, serving > 0, structure != compared.Program.Structure())
+	err = settleDifferences(ctx, c, compared, serving > 0, structure != deploy.Structure(compared.Program))
 	if err == nil {
 		err = findLeftovers(ctx, c, compared)
 	}
@@ -126,10 +127,10 @@ func withoutHarmless(ctx context.Context, c *client.Client, app string, all []de
 
 // areEmpty reports whether all of the places are empty. A store must have no records at all, and a topic no unread
 // records.
-func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy.Place) (bool, error) {
-	queues := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store != nil })
-	stores := slices.DeleteFunc(slices.Clone(places), func(p deploy.Place) bool { return p.Store == nil })
-	if written, err := FirstWritten(ctx, c, app, deploy.TopicsOf(stores)); err != nil || written != "" {
+func areEmpty(ctx context.Context, c *client.Client, app string, places []manifest.WaitingPlace) (bool, error) {
+	queues := slices.DeleteFunc(slices.Clone(places), func(p manifest.WaitingPlace) bool { return p.Store != nil })
+	stores := slices.DeleteFunc(slices.Clone(places), func(p manifest.WaitingPlace) bool { return p.Store == nil })
+	if written, err := FirstWritten(ctx, c, app, manifest.TopicsOf(stores)); err != nil || written != "" {
 		return false, err
 	}
 	waiting, err := Waiting(ctx, c, app, queues)
@@ -139,7 +140,7 @@ func areEmpty(ctx context.Context, c *client.Client, app string, places []deploy
 // findLeftovers adds a difference for each internal topic that has unread records, but that the program wouldn't process as before.
 func findLeftovers(ctx context.Context, c *client.Client, compared *deploy.Comparison) error {
 	for _, d := range slices.Concat(readdedTopics(compared), unreadRedrives(compared)) {
-		waiting, err := Waiting(ctx, c, compared.App, []deploy.Place{{Topic: d.Topics[0]}})
+		waiting, err := Waiting(ctx, c, compared.App, []manifest.WaitingPlace{{Topic: d.Topics[0]}})
 		lacksRedrives := d.Class == deploy.Orphaned && errors.Is(err, client.ErrNotAuthorized) // apps without dead letters lack this permission
 		if err != nil && !lacksRedrives {
 			return err
@@ -154,7 +155,7 @@ func findLeftovers(ctx context.Context, c *client.Client, compared *deploy.Compa
 // readdedTopics has a refusal for each re-added topic whose records the program could neither process nor skip.
 func readdedTopics(compared *deploy.Comparison) (refusals []deploy.Difference) {
 	for _, t := range compared.Running.RetiredRepartitions {
-		if compared.Abandoning(deploy.Place{Operator: t.Operator, Topic: t.Topic}) != nil && slices.Contains(compared.Program.InternalTopics(), t.Topic) {
+		if compared.Abandoning(manifest.WaitingPlace{Operator: t.Operator, Topic: t.Topic}) != nil && slices.Contains(compared.Program.InternalTopics(), t.Topic) {
 			refusals = append(refusals, deploy.Difference{
 				Class: deploy.Incompatible, Operator: t.Operator, Topics: []string{t.Topic},
 				What:    fmt.Sprintf("it was re-added, but topic %s still has the records that were dropped with it", t.Topic),
@@ -196,7 +197,7 @@ func noteInFlight(ctx context.Context, c *client.Client, compared *deploy.Compar
 
 // ForgetDeleted removes stores and repartitions from m if their topics have been deleted. A broker may not have heard
 // of a new topic yet, so each missing topic is confirmed with the controller.
-func ForgetDeleted(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
+func ForgetDeleted(ctx context.Context, c *client.Client, m *manifest.Manifest) error {
 	names := m.InternalTopics()
 	topics, err := c.FindTopics(ctx, names)
 	if err != nil {

@@ -7,17 +7,17 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // FeedFormats is the part of a feed's stored position that deploys need.
 type FeedFormats struct {
 	// Formats describes the records that the feed's topic may have.
-	Formats []deploy.FeedFormat `json:"formats,omitempty"`
+	Formats []manifest.FeedFormat `json:"formats,omitempty"`
 }
 
-// readFeedFormats sets [deploy.ManifestTopic.Formats] for each of a program's feeds.
-func readFeedFormats(ctx context.Context, c *client.Client, program *deploy.Manifest) (err error) {
+// readFeedFormats sets [manifest.Topic.Formats] for each of a program's feeds.
+func readFeedFormats(ctx context.Context, c *client.Client, program *manifest.Manifest) (err error) {
 	for i, input := range program.Topics {
 		if input.Feed == "" {
 			continue
@@ -32,7 +32,7 @@ func readFeedFormats(ctx context.Context, c *client.Client, program *deploy.Mani
 
 // lastFormats returns the formats in a feed's latest position, even if it is uncommitted. Reading only committed
 // records would wait for a crashed process's open transaction, which isn't aborted until the new process runs.
-func lastFormats(ctx context.Context, c *client.Client, app, feed string) ([]deploy.FeedFormat, error) {
+func lastFormats(ctx context.Context, c *client.Client, app, feed string) ([]manifest.FeedFormat, error) {
 	p := client.Partition{Topic: plan.PositionTopic(app, feed)}
 	if topics, err := c.Topics(ctx, p.Topic); err != nil || len(topics) == 0 {
 		return nil, err

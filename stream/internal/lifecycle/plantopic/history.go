@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -41,7 +42,7 @@ type History struct {
 	// AtHome is set if a manifest was written directly to this topic, rather than copied into it.
 	AtHome bool
 	// Manifest is the result of [ManifestOf].
-	Manifest *deploy.Manifest
+	Manifest *manifest.Manifest
 }
 
 // ReadHistory reads the plan topic of an app, which need not exist.
@@ -88,7 +89,7 @@ func (h History) IsHeld() bool { return h.Unfinished.HoldsApp() && !h.Copied }
 // CheckHistory returns a [report.HistoryError] if the program must not resume from the app's data on this cluster.
 // That happens if the data is a mirrored copy, the app has moved away, or an operation is unfinished. CheckHistory
 // changes nothing.
-func CheckHistory(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
+func CheckHistory(ctx context.Context, c *client.Client, program *manifest.Manifest) error {
 	h, err := ReadHistory(ctx, c, program.App)
 	if err == nil && h.IsHeld() {
 		err = h.Unfinished.Refusal()
@@ -101,7 +102,7 @@ func CheckHistory(ctx context.Context, c *client.Client, program *deploy.Manifes
 
 // CheckOriginal returns a [report.HistoryError] if the plan, the state or the offsets of an app are copies, or if a
 // restore has cut its plan topic.
-func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
+func (h History) CheckOriginal(ctx context.Context, c *client.Client, program *manifest.Manifest) error {
 	app := program.App
 	refuse := func(what, startOver string) error {
 		return &report.HistoryError{
@@ -181,7 +182,7 @@ func checkRestoreLoss(ctx context.Context, c *client.Client, app, next string) e
 // A mismatched topic ID doesn't always mean a copy, because the input may have been deleted and recreated. In that
 // case the plan has the old ID too. If the app has no plan, the topic counts as a copy only if it contains the last
 // record that the app read.
-func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program *deploy.Manifest, committed Offsets) (copied string, original bool, err error) {
+func (h History) findCopiedOffset(ctx context.Context, c *client.Client, program *manifest.Manifest, committed Offsets) (copied string, original bool, err error) {
 	names := program.ReadTopics()
 	if len(names) == 0 || !committed.HasCheckpoint() {
 		return "", false, nil
@@ -255,7 +256,7 @@ func CheckInput(ctx context.Context, c *client.Client, p client.Partition, o che
 }
 
 // RefuseInput turns a loss found by [CheckInput] into an error with a remedy.
-func RefuseInput(m *deploy.Manifest, lost *report.LostRecordsError) error {
+func RefuseInput(m *manifest.Manifest, lost *report.LostRecordsError) error {
 	do := "to keep the state and the results of the lost records, start once with --accept-lost-records (Config.AcceptLostRecords)"
 	if !m.Continues(lost.Topic) {
 		do = fmt.Sprintf("start the app over with `leat app reset %s`; %s", m.App, do)
@@ -268,7 +269,7 @@ func RefuseInput(m *deploy.Manifest, lost *report.LostRecordsError) error {
 }
 
 // checkInputs returns an error if any input partition has lost records that the app already processed.
-func checkInputs(ctx context.Context, c *client.Client, program *deploy.Manifest) error {
+func checkInputs(ctx context.Context, c *client.Client, program *manifest.Manifest) error {
 	committed, err := ReadOffsets(ctx, c, program.App)
 	if err != nil {
 		return err

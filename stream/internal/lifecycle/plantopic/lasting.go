@@ -6,14 +6,15 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // A reset keeps the records in an app's Permanent stores and outputs. The next program must match those records, so the
 // reset commits a manifest that describes only them.
 
-// LastingFormatsOf returns an app's [deploy.Manifest.LastingFormats], or nil if none are known. They come from the
+// LastingFormatsOf returns an app's [manifest.Manifest.LastingFormats], or nil if none are known. They come from the
 // app's manifest, or from the last reset if the app hasn't run since.
-func LastingFormatsOf(r transition.Record) (*deploy.Manifest, error) {
+func LastingFormatsOf(r transition.Record) (*manifest.Manifest, error) {
 	m, err := decodeManifest(r)
 	if m == nil {
 		return nil, err
@@ -22,14 +23,14 @@ func LastingFormatsOf(r transition.Record) (*deploy.Manifest, error) {
 }
 
 // Lasting returns the app's [LastingFormatsOf].
-func (h History) Lasting() *deploy.Manifest {
+func (h History) Lasting() *manifest.Manifest {
 	lasting, _ := LastingFormatsOf(h.Record) // can't fail: ReadHistory has decoded the same manifest
 	return lasting
 }
 
-// FormatConflicts returns the refusals that even a reset wouldn't resolve, see [deploy.Manifest.FormatConflicts]. A topic
+// FormatConflicts returns the refusals that even a reset wouldn't resolve, see [deploy.FormatConflicts]. A topic
 // that is empty or deleted causes no conflict.
-func FormatConflicts(ctx context.Context, c *client.Client, program *deploy.Manifest) ([]deploy.Difference, error) {
+func FormatConflicts(ctx context.Context, c *client.Client, program *manifest.Manifest) ([]deploy.Difference, error) {
 	if program.LastingFormats() == nil { // nothing can conflict, so skip the requests
 		return nil, nil
 	}
@@ -41,5 +42,5 @@ func FormatConflicts(ctx context.Context, c *client.Client, program *deploy.Mani
 	if err != nil {
 		return nil, err
 	}
-	return withoutHarmless(ctx, c, program.App, program.FormatConflicts(stored))
+	return withoutHarmless(ctx, c, program.App, deploy.FormatConflicts(program, stored))
 }

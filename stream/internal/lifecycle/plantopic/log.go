@@ -16,8 +16,8 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Log keeps an app's [transition.Record] in its plan topic. It is safe for concurrent use.
@@ -97,24 +97,24 @@ func (l *Log) Read(ctx context.Context) (r transition.Record, err error) {
 		Format int
 		App    string
 	}
-	if json.Unmarshal(r.Manifest, &named) == nil && named.Format == deploy.ManifestFormat && named.App != l.app {
+	if json.Unmarshal(r.Manifest, &named) == nil && named.Format == manifest.Format && named.App != l.app {
 		return transition.Record{}, invalidRecord(fmt.Errorf("it belongs to app %.100q", named.App))
 	}
 	if r.Generation == 0 && l.seen.hasOldRecord { // otherwise the app would look as if it had never run
-		return r, deploy.ErrOldManifest
+		return r, manifest.ErrOldManifest
 	}
 	r.Revision = l.seen.revision
 	return r, nil
 }
 
-// invalidRecord returns the [deploy.ErrManifest] for stored data that this release can't have written.
+// invalidRecord returns the [manifest.ErrUnreadable] for stored data that this release can't have written.
 func invalidRecord(cause error) error {
-	return withWayOut(fmt.Errorf("%w: %w", deploy.ErrMalformed, cause))
+	return withWayOut(fmt.Errorf("%w: %w", manifest.ErrMalformed, cause))
 }
 
-// withWayOut adds the remedy to a [deploy.ErrMalformed].
+// withWayOut adds the remedy to a [manifest.ErrMalformed].
 func withWayOut(err error) error {
-	if !errors.Is(err, deploy.ErrMalformed) {
+	if !errors.Is(err, manifest.ErrMalformed) {
 		return err
 	}
 	return fmt.Errorf("%w: check who writes to the topic APP-plan; unless it was a newer Leat, "+

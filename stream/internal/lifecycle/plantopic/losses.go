@@ -9,12 +9,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
-// ReadLosses returns what some input topics have lost, for [deploy.Description.Gaps]. It leaves out the topics that are
+// ReadLosses returns what some input topics have lost, for [deploy.Gaps]. It leaves out the topics that are
 // complete or don't exist. The app's manifest tells whether a topic used to be compacted, and its commits tell whether a
 // move to this cluster has left records behind.
-func ReadLosses(ctx context.Context, c *client.Client, running *deploy.Manifest, inputs []string, commits deploy.Commits) (map[string]deploy.Loss, error) {
+func ReadLosses(ctx context.Context, c *client.Client, running *manifest.Manifest, inputs []string, commits deploy.Commits) (map[string]deploy.Loss, error) {
 	losses := map[string]deploy.Loss{}
 	topics, err := c.FindTopics(ctx, inputs)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // ErrSharedTopic means that two apps would use the same internal topic.
@@ -21,7 +21,7 @@ type Other struct {
 	// Record is empty if the topic is only named like a plan topic.
 	Record transition.Record
 	// Manifest is nil if the app has never run or has just been reset.
-	Manifest *deploy.Manifest
+	Manifest *manifest.Manifest
 	// Unreadable is set if the client lacks a permission, or if this release can't read the plan.
 	Unreadable error
 }
@@ -34,7 +34,7 @@ func ReadOther(ctx context.Context, c *client.Client, id string) (other Other, e
 	if err == nil {
 		other.Manifest, err = ManifestOf(other.Record)
 	}
-	if errors.Is(err, deploy.ErrManifest) || errors.Is(err, client.ErrNotAuthorized) {
+	if errors.Is(err, manifest.ErrUnreadable) || errors.Is(err, client.ErrNotAuthorized) {
 		other.Unreadable = err
 	} else if err != nil {
 		return other, fmt.Errorf("read the plan of app %q: %w", id, err)
@@ -47,7 +47,7 @@ func (o Other) Exists() bool {
 	return o.Unreadable != nil || o.Manifest != nil || o.Record.Generation > 0
 }
 
-// CreatedTopics returns [deploy.Manifest.CreatedTopics], or nil without a manifest.
+// CreatedTopics returns [manifest.Manifest.CreatedTopics], or nil without a manifest.
 func (o Other) CreatedTopics() []string {
 	if o.Manifest == nil {
 		return nil
@@ -60,7 +60,7 @@ func (o Other) CreatedTopics() []string {
 // would restore the rows of the other.
 //
 // It sees only the apps whose plans the client may read.
-func CheckNeighbours(ctx context.Context, c *client.Client, m *deploy.Manifest) error {
+func CheckNeighbours(ctx context.Context, c *client.Client, m *manifest.Manifest) error {
 	// List the topics that the client may see. Requests for guessed names would be denied and would fill the audit log.
 	names, err := c.TopicNames(ctx)
 	if err != nil {

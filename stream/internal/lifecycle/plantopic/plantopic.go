@@ -15,8 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Values returns the values written under key at or after offset from, and the plan topic's end offset. A tombstone's
@@ -129,9 +129,9 @@ func writeAll(ctx context.Context, c *client.Client, app string, entries []entry
 }
 
 // ReadManifest returns the manifest of the last run of an app. It returns nil if there is none: the
-// app has not run yet, or it was reset. The error wraps [deploy.ErrManifest] if this
+// app has not run yet, or it was reset. The error wraps [manifest.ErrUnreadable] if this
 // release cannot read the manifest.
-func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Manifest, error) {
+func ReadManifest(ctx context.Context, c *client.Client, app string) (*manifest.Manifest, error) {
 	r, err := NewLog(c, app).Read(ctx)
 	if err != nil {
 		return nil, err
@@ -141,15 +141,15 @@ func ReadManifest(ctx context.Context, c *client.Client, app string) (*deploy.Ma
 
 // ReadVisibleManifest is like [ReadManifest], but also returns nil if this user or this release can't read the manifest. Use it
 // where one app's plan must not make a command fail.
-func ReadVisibleManifest(ctx context.Context, c *client.Client, app string) (*deploy.Manifest, error) {
+func ReadVisibleManifest(ctx context.Context, c *client.Client, app string) (*manifest.Manifest, error) {
 	m, err := ReadManifest(ctx, c, app)
-	if errors.Is(err, deploy.ErrManifest) || errors.Is(err, client.ErrNotAuthorized) {
+	if errors.Is(err, manifest.ErrUnreadable) || errors.Is(err, client.ErrNotAuthorized) {
 		return nil, nil
 	}
 	return m, err
 }
 
-// ReadRewoundPartitions returns [deploy.Manifest.RewoundPartitions], even if the app hasn't run since its reset.
+// ReadRewoundPartitions returns [manifest.Manifest.RewoundPartitions], even if the app hasn't run since its reset.
 func ReadRewoundPartitions(ctx context.Context, c *client.Client, app string) (map[string]int32, error) {
 	r, err := NewLog(c, app).Read(ctx)
 	if err != nil {
@@ -163,7 +163,7 @@ func ReadRewoundPartitions(ctx context.Context, c *client.Client, app string) (m
 }
 
 // ManifestOf returns the manifest in an app's record, or nil if the app has never run or has just been reset.
-func ManifestOf(r transition.Record) (*deploy.Manifest, error) {
+func ManifestOf(r transition.Record) (*manifest.Manifest, error) {
 	m, err := decodeManifest(r)
 	if m == nil {
 		return nil, err
@@ -176,7 +176,7 @@ func ManifestOf(r transition.Record) (*deploy.Manifest, error) {
 }
 
 // decodeManifest returns a record's manifest, or nil. After a reset, that manifest describes no program.
-func decodeManifest(r transition.Record) (*deploy.Manifest, error) {
+func decodeManifest(r transition.Record) (*manifest.Manifest, error) {
 	if r.Manifest == nil {
 		return nil, nil
 	}
@@ -185,7 +185,7 @@ func decodeManifest(r transition.Record) (*deploy.Manifest, error) {
 	if bytes.Count(r.Manifest, []byte(",")) > maxCommas {
 		return nil, invalidRecord(fmt.Errorf("it has more than %d elements", maxCommas))
 	}
-	m, err := deploy.DecodeManifest(r.Manifest)
+	m, err := manifest.Decode(r.Manifest)
 	return m, withWayOut(err)
 }
 
@@ -209,15 +209,15 @@ func IsApp(ctx context.Context, c *client.Client, group string) (bool, error) {
 	if err == nil && strings.HasPrefix(described.Protocol, assign.ProtocolPrefix) {
 		return true, nil
 	}
-	var manifest *deploy.Manifest
+	var m *manifest.Manifest
 	r, err := NewLog(c, group).Read(ctx)
 	if err == nil {
-		manifest, err = ManifestOf(r)
+		m, err = ManifestOf(r)
 	}
-	if errors.Is(err, deploy.ErrManifest) {
+	if errors.Is(err, manifest.ErrUnreadable) {
 		return true, nil // the app belongs to another release
 	}
-	return manifest != nil || r.Operation.Phase == transition.Finish, err
+	return m != nil || r.Operation.Phase == transition.Finish, err
 }
 
 // RefuseMove returns an error if a group belongs to a stream app. Moving an app's offsets would make it skip records

@@ -12,12 +12,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // readRebuildHistory reads the facts that decide whether an app's stores can be rebuilt.
-func readRebuildHistory(ctx context.Context, c *client.Client, running, program *deploy.Manifest, o CompareOptions) (*deploy.History, error) {
+func readRebuildHistory(ctx context.Context, c *client.Client, running, program *manifest.Manifest, o CompareOptions) (*deploy.History, error) {
 	app := running.App
-	previousHasLeft := o.Admitted && running.Structure() != program.Structure()
+	previousHasLeft := o.Admitted && deploy.Structure(running) != deploy.Structure(program)
 	commits, err := ReadCommits(ctx, c, app, previousHasLeft)
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // ReadTombstoneRetention returns the shortest tombstone retention among some of an app's changelogs.
@@ -34,7 +35,7 @@ func ReadTombstoneRetention(ctx context.Context, c *client.Client, changelogs ..
 }
 
 // lostTombstones returns [deploy.History.LostTombstones].
-func lostTombstones(ctx context.Context, c *client.Client, running *deploy.Manifest, losses map[string]deploy.Loss) (lost []string, _ error) {
+func lostTombstones(ctx context.Context, c *client.Client, running *manifest.Manifest, losses map[string]deploy.Loss) (lost []string, _ error) {
 	isGone := func(changelog string) bool { return !slices.Contains(running.InternalTopics(), changelog) }
 	for _, output := range running.Entries {
 		retention, err := ReadTombstoneRetention(ctx, c, slices.DeleteFunc(slices.Collect(maps.Values(output.Changelogs)), isGone)...)

@@ -7,12 +7,12 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // UnusedTopics returns the sorted names of an app's unused topics: those that earlier programs have left behind, and the
 // copies that an abandoned rescale has made. The manifest may be nil.
-func UnusedTopics(ctx context.Context, c *client.Client, m *deploy.Manifest) ([]string, error) {
+func UnusedTopics(ctx context.Context, c *client.Client, m *manifest.Manifest) ([]string, error) {
 	if m == nil {
 		return nil, nil
 	}
@@ -36,7 +36,7 @@ func UnusedTopics(ctx context.Context, c *client.Client, m *deploy.Manifest) ([]
 
 // abandonedCopies returns the changelogs that a rescale has created, if the app hasn't adopted them and nobody is filling
 // them. They are named like those of a rebuild, but a rebuild has a plan topic.
-func abandonedCopies(ctx context.Context, c *client.Client, m *deploy.Manifest, existing []string) (copies []string, err error) {
+func abandonedCopies(ctx context.Context, c *client.Client, m *manifest.Manifest, existing []string) (copies []string, err error) {
 	known := m.InternalTopics()
 	for _, topic := range existing {
 		id, isRebuilt := plan.RebuildOfChangelog(m.App, topic)

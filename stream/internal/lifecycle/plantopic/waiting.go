@@ -7,12 +7,12 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Waiting returns the places in which records are still waiting. If all of an app's places are
 // empty, the app has finished every record whose offset was committed before the call.
-func Waiting(ctx context.Context, c *client.Client, app string, places []deploy.Place) ([]deploy.Place, error) {
+func Waiting(ctx context.Context, c *client.Client, app string, places []manifest.WaitingPlace) ([]manifest.WaitingPlace, error) {
 	s, err := ReadPlaces(ctx, c, app, places)
 	if err != nil {
 		return nil, err
@@ -21,8 +21,8 @@ func Waiting(ctx context.Context, c *client.Client, app string, places []deploy.
 }
 
 // ReadPlaces returns a snapshot that shows which of some places have records.
-func ReadPlaces(ctx context.Context, c *client.Client, app string, places []deploy.Place) (*progress.Snapshot, error) {
-	s, err := ReadSnapshot(ctx, c, app, Query{Ends: deploy.TopicsOf(places)}, time.Now)
+func ReadPlaces(ctx context.Context, c *client.Client, app string, places []manifest.WaitingPlace) (*progress.Snapshot, error) {
+	s, err := ReadSnapshot(ctx, c, app, Query{Ends: manifest.TopicsOf(places)}, time.Now)
 	if err != nil {
 		return nil, fmt.Errorf("look for records that wait in the app: %w", err)
 	}
@@ -31,7 +31,7 @@ func ReadPlaces(ctx context.Context, c *client.Client, app string, places []depl
 
 // InspectPlaces calls [Inspect] for each place that is a topic rather than a store. Unreadable offsets count as
 // records.
-func InspectPlaces(ctx context.Context, c *client.Client, s *progress.Snapshot, places []deploy.Place) *progress.Snapshot {
+func InspectPlaces(ctx context.Context, c *client.Client, s *progress.Snapshot, places []manifest.WaitingPlace) *progress.Snapshot {
 	for _, p := range places {
 		if p.Store == nil {
 			s, _ = Inspect(ctx, c, s, p.Topic)

@@ -30,6 +30,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // ErrOver means that a program with different stores or topics has replaced the serving one, so there is nothing left
@@ -45,7 +46,7 @@ type Config struct {
 	// Lifecycle has the serving app's record.
 	Lifecycle transition.Log
 	// Serving is the manifest of the program that the rebuild follows.
-	Serving *deploy.Manifest
+	Serving *manifest.Manifest
 	Rebuild *deploy.Rebuild
 	// Plan is the rebuild's own plan.
 	Plan        *plan.Physical
@@ -199,7 +200,7 @@ func (f *Follower) checkServing(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if cmp.Or(recorded, &deploy.Manifest{}).Structure() != f.cfg.Serving.Structure() {
+		if deploy.Structure(cmp.Or(recorded, &manifest.Manifest{})) != deploy.Structure(f.cfg.Serving) {
 			return ErrOver
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -114,7 +115,7 @@ func (r *rescale) checkCopyable() error {
 
 // hasRecordedStructure reports whether the program could run beside the app's current processes.
 func (r *rescale) hasRecordedStructure() bool {
-	return deploy.NewManifest(r.Plan, r.ID, r.ranWith()).Structure() == r.manifest.Structure()
+	return deploy.Structure(manifest.New(r.Plan, r.ID, r.ranWith())) == deploy.Structure(r.manifest)
 }
 
 // changelogs returns the changelogs that are split.
@@ -154,10 +155,10 @@ func (c *Candidate) copyOf(s *store) string {
 }
 
 // Manifest returns the manifest that the rescale would commit if the app stayed as [Propose] has found it.
-func (c *Candidate) Manifest() *deploy.Manifest { return c.manifestAfter(c.proposal) }
+func (c *Candidate) Manifest() *manifest.Manifest { return c.manifestAfter(c.proposal) }
 
-func (c *Candidate) manifestAfter(r *rescale) *deploy.Manifest {
-	return r.manifest.WithCopies(r.changelogs(), c.id).Rescaled(r.topics(), r.work.To)
+func (c *Candidate) manifestAfter(r *rescale) *manifest.Manifest {
+	return deploy.Rescaled(deploy.WithCopies(r.manifest, r.changelogs(), c.id), r.topics(), r.work.To)
 }
 
 // Partitions returns the future partition counts of the topics that the new tasks will read. It leaves out the inputs of
@@ -175,9 +176,9 @@ func (c *Candidate) Partitions() map[string]int32 {
 
 // PlacesToEmpty returns the stores whose waiting records would make [Candidate.Verify] refuse the rescale, if a drain can
 // finish those records.
-func (c *Candidate) PlacesToEmpty() []deploy.Place {
+func (c *Candidate) PlacesToEmpty() []manifest.WaitingPlace {
 	r := c.proposal
-	return slices.DeleteFunc(r.manifest.DrainablePlaces(), func(p deploy.Place) bool {
+	return slices.DeleteFunc(r.manifest.DrainablePlaces(), func(p manifest.WaitingPlace) bool {
 		return !slices.ContainsFunc(r.work.Stores, func(s *store) bool { return s.Topic == p.Topic && r.rowsOf(s).routing.IfWaiting })
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/redrive"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file checks the contents of the topics before anything is changed.
@@ -66,7 +67,7 @@ func (r *rescale) checkApp(ctx context.Context) (plantopic.Offsets, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.manifest.IsCuttingOver(committed.ByTopic()) {
+	if deploy.IsCuttingOver(r.manifest, committed.ByTopic()) {
 		return nil, fmt.Errorf("the app hasn't finished switching to its rebuilt stores: %s", r.runFirst("let it run until it has, for example with --until-end"))
 	}
 	found := []error{r.checkEntities(ctx)}
@@ -134,7 +135,7 @@ func (r *rescale) checkPermission(ctx context.Context) error {
 		err = responses.Error()
 	}
 	if err != nil {
-		return fmt.Errorf("the cluster would not add partitions to the topics %v: %w: %s", small, err, deploy.GrantAdvice)
+		return fmt.Errorf("the cluster would not add partitions to the topics %v: %w: %s", small, err, manifest.GrantAdvice)
 	}
 	return nil
 }
@@ -250,20 +251,20 @@ func (r *rescale) checkRows(ctx context.Context, s *store, partitions ...client.
 
 // holdsCalls reports whether a store is a queue of calls, which a drain empties.
 func (r *rescale) holdsCalls(s *store) bool {
-	return slices.ContainsFunc(r.manifest.DrainablePlaces(), func(p deploy.Place) bool { return p.Topic == s.Topic })
+	return slices.ContainsFunc(r.manifest.DrainablePlaces(), func(p manifest.WaitingPlace) bool { return p.Topic == s.Topic })
 }
 
 // checkDeadLetters returns a [refusal] if splitting some sources would make a redrive return a dead letter to a task that no
 // longer has the state of its key.
 func (r *rescale) checkDeadLetters(ctx context.Context, split []*source) error {
 	var sources, letters []string
-	var redriven []deploy.Place
+	var redriven []manifest.WaitingPlace
 	for _, s := range split {
 		sub := r.reader(s.Topic)
 		if len(sub.Stores) == 0 {
 			continue
 		}
-		sources, redriven = append(sources, s.Topic), append(redriven, deploy.Place{Topic: plan.RedriveTopic(r.ID, s.Topic)})
+		sources, redriven = append(sources, s.Topic), append(redriven, manifest.WaitingPlace{Topic: plan.RedriveTopic(r.ID, s.Topic)})
 		for _, sink := range sub.Sinks {
 			if sink.DeadLetter && !slices.Contains(letters, sink.Name) {
 				letters = append(letters, sink.Name)

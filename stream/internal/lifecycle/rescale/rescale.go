@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Config describes a rescale.
@@ -92,7 +93,7 @@ func (r *rescale) topics() []string {
 // rescale is a Run in progress.
 type rescale struct {
 	Config
-	manifest *deploy.Manifest
+	manifest *manifest.Manifest
 	work     work
 	warnings []string
 	// stuck is set if the app can't run until it is rescaled, because partitions were already added to a stateful input.
@@ -195,7 +196,7 @@ func (r *rescale) run(ctx context.Context) error {
 	return op.Finish(ctx, r.runSteps)
 }
 
-func (r *rescale) useManifest(m *deploy.Manifest) {
+func (r *rescale) useManifest(m *manifest.Manifest) {
 	r.manifest = m
 	r.Plan = r.Plan.WithRebuilds(m.Rebuilds())
 }
@@ -229,7 +230,7 @@ func (r *rescale) isFulfilled(basis *offline.Basis) bool {
 }
 
 // warnOfSmallTopics names the repartition topics to which a fulfilled request hasn't applied.
-func (r *rescale) warnOfSmallTopics(m *deploy.Manifest) {
+func (r *rescale) warnOfSmallTopics(m *manifest.Manifest) {
 	for _, t := range m.Repartitions {
 		if t.Role == "" && t.Partitions < r.Partitions {
 			r.warn("topic %s keeps its %d partitions, because the app has had --rescale %d before: to rescale it, use a higher number, or stop the app first",
@@ -347,12 +348,12 @@ func (r *rescale) commitOffsets(ctx context.Context) error {
 // commit commits the work, along with a manifest that has the new partition counts.
 func (r *rescale) commit(ctx context.Context, basis *offline.Basis) (*offline.Operation, error) {
 	split := r.topics()
-	m := r.manifest.Rescaled(split, r.work.To)
+	m := deploy.Rescaled(r.manifest, split, r.work.To)
 	encoded, err := m.Encode()
 	if err != nil {
 		return nil, err
 	}
-	isFilled := func(s *deploy.ManifestStore) bool { return s.Permanent && slices.Contains(split, s.Changelog) }
-	remaining := plantopic.Work{Filled: deploy.ChangelogsWhere(m.Stores, isFilled)}
+	isFilled := func(s *manifest.Store) bool { return s.Permanent && slices.Contains(split, s.Changelog) }
+	remaining := plantopic.Work{Filled: manifest.ChangelogsWhere(m.Stores, isFilled)}
 	return basis.Commit(ctx, offline.Change{Kind: transition.Rescale, Manifest: encoded, Work: remaining, Detail: r.work})
 }

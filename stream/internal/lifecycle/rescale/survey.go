@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file decides which topics to split. It reads only partition counts and offsets.
@@ -30,7 +31,7 @@ func (r *rescale) ranWith() map[string]int32 {
 // checkPlan returns an error unless the program has the same stores and topics as the one that ran last. The rescale
 // relies on the program to tell which key owns each stored row.
 func (r *rescale) checkPlan() error {
-	for _, d := range deploy.Compare(r.manifest, deploy.NewManifest(r.Plan, r.ID, r.ranWith())) {
+	for _, d := range deploy.Compare(r.manifest, manifest.New(r.Plan, r.ID, r.ranWith())) {
 		if d.Class != deploy.Safe {
 			return fmt.Errorf("the topology is not the one that ran last (operator %q: %s): rescale with the previous program, and deploy this one afterwards",
 				d.Operator, d.What)
@@ -50,7 +51,7 @@ func (r *rescale) survey(ctx context.Context) error {
 	for name, t := range topics {
 		n.now[name] = int32(len(t.Partitions))
 	}
-	r.stuck = slices.ContainsFunc(r.manifest.Stores, func(s deploy.ManifestStore) bool {
+	r.stuck = slices.ContainsFunc(r.manifest.Stores, func(s manifest.Store) bool {
 		return slices.ContainsFunc(s.Sources, func(topic string) bool { return n.ran[topic] > 0 && n.now[topic] > n.ran[topic] })
 	})
 	var refusals []error
@@ -207,7 +208,7 @@ func (r *rescale) unevenSplit(from int32, what string) error {
 // other stores. With 8 and 3 partitions, a request for 16 leads to 24, and not to 18.
 func (r *rescale) nextEvenSplit(from int32) int32 {
 	count := plan.RoundUpPartitions(from, r.Partitions)
-	isUneven := func(s deploy.ManifestStore) bool {
+	isUneven := func(s manifest.Store) bool {
 		wouldGrow := s.Partitions > 0 && s.Partitions <= count
 		return wouldGrow && count%s.Partitions != 0
 	}

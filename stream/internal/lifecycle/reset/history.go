@@ -41,7 +41,7 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 	var intact []string
 	for _, topic := range slices.Sorted(maps.Keys(losses)) {
 		loss := losses[topic]
-		gaps := slices.DeleteFunc(r.manifest.Gaps(map[string]deploy.Loss{topic: loss}), func(gap deploy.Gap) bool {
+		gaps := slices.DeleteFunc(deploy.Gaps(r.manifest, map[string]deploy.Loss{topic: loss}), func(gap deploy.Gap) bool {
 			return !r.manifest.GetsRecordsOf(gap.Operator, reread)
 		})
 		if len(gaps) > 0 && r.isIntact(ctx, topics[topic], committed) {
@@ -58,12 +58,12 @@ func (r *reset) findInexact(ctx context.Context, topics map[string]*client.Topic
 		}
 		r.offsets[p] = next
 	}
-	if gaps := r.manifest.GapsFromRemovedInputs(); len(gaps) > 0 {
+	if gaps := deploy.GapsFromRemovedInputs(r.manifest); len(gaps) > 0 {
 		r.report.Inexact = append(r.report.Inexact, describeGaps(gaps))
 	}
 	r.findLastCopies(all, topics)
 	lost := r.offsets.ByTopic().Truncations(starts, nil)
-	r.report.Inexact = append(r.report.Inexact, r.manifest.AbandonedWindows(lost, committed.ByTopic())...)
+	r.report.Inexact = append(r.report.Inexact, deploy.AbandonedWindows(r.manifest, lost, committed.ByTopic())...)
 	return ctx.Err()
 }
 

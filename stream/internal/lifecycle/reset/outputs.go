@@ -30,12 +30,12 @@ func (r *reset) planCorrections(ctx context.Context, topics map[string]*client.T
 			ids[name] = topics[name].ID
 		}
 	}
-	r.manifest.Rewind(r.corrected, committed.ByTopic(), ids)
+	deploy.Rewind(r.manifest, r.corrected, committed.ByTopic(), ids)
 	r.lastingFormats = r.manifest.LastingFormats()
 	copies := r.manifest.WrittenRowTopics()
 	r.report.Deleted = slices.DeleteFunc(r.report.Deleted, func(name string) bool { return slices.Contains(copies, name) })
 	r.report.Corrected = offline.LosingRows(r.corrected)
-	r.report.Uncorrected = r.manifest.UncorrectableOutputs(r.report.Outputs, r.report.Corrected)
+	r.report.Uncorrected = deploy.UncorrectableOutputs(r.manifest, r.report.Outputs, r.report.Corrected)
 	return client.CheckScope(ctx, client.OnTopics(kmsg.ACLOperationWrite, copies...)...)
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -93,7 +93,7 @@ func (r *reset) checkRisks(ctx context.Context, committed plantopic.Offsets) err
 // risksOfRepeats returns a risk for each Permanent store whose input the reset rewinds after all. That happens if the
 // input's offsets have expired, or if a deploy has removed the store.
 func (r *reset) risksOfRepeats(ctx context.Context, committed plantopic.Offsets) (risks []string, err error) {
-	isPermanent := func(s deploy.ManifestStore) bool { return s.Permanent }
+	isPermanent := func(s manifest.Store) bool { return s.Permanent }
 	commits := committed.ByTopic()
 	var withoutOffsets []string
 	for _, t := range r.manifest.Topics {
@@ -135,9 +135,9 @@ func (r *reset) risksOfQueuedRedrives(ctx context.Context, committed plantopic.O
 	if !slices.ContainsFunc(r.report.Inputs, skipsBeginning) {
 		return nil, nil
 	}
-	var queues []deploy.Place
+	var queues []manifest.WaitingPlace
 	for _, topic := range r.manifest.RedriveTopics() {
-		queues = append(queues, deploy.Place{Topic: topic})
+		queues = append(queues, manifest.WaitingPlace{Topic: topic})
 	}
 	waiting, err := r.waiting(ctx, queues, committed)
 	for _, queue := range waiting {
@@ -197,12 +197,12 @@ func remedy(unfinished bool, committed plantopic.Offsets) string {
 //     records, and the input that they came from won't be reread.
 //   - An input whose checkpoint is unreadable. If the app sorts that input by event time, it may have processed records
 //     beyond the committed offset, and only the checkpoint says which ones. The Place for an input has no Operator.
-func (r *reset) unfinished(ctx context.Context, committed plantopic.Offsets) ([]deploy.Place, error) {
+func (r *reset) unfinished(ctx context.Context, committed plantopic.Offsets) ([]manifest.WaitingPlace, error) {
 	places := r.manifest.PlacesBeforePermanent()
 	for p, o := range committed {
-		listed := slices.ContainsFunc(places, func(place deploy.Place) bool { return place.Topic == p.Topic })
+		listed := slices.ContainsFunc(places, func(place manifest.WaitingPlace) bool { return place.Topic == p.Topic })
 		if o.Unreadable != nil && r.manifest.Continues(p.Topic) && !r.hasCommands(p.Topic) && !listed {
-			places = append(places, deploy.Place{Topic: p.Topic})
+			places = append(places, manifest.WaitingPlace{Topic: p.Topic})
 		}
 	}
 	return r.waiting(ctx, places, committed)

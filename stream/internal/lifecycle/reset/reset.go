@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -29,7 +30,7 @@ import (
 type Config struct {
 	offline.App
 	// Next describes the program that will run after the reset, or is nil if that is unknown.
-	Next *deploy.Manifest
+	Next *manifest.Manifest
 	// These fields are copied from admin.ResetOptions and stream.Config.
 	Time               time.Time
 	Offset             int64
@@ -58,7 +59,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 type reset struct {
 	cfg      Config
 	basis    *offline.Basis
-	manifest *deploy.Manifest // the deployed plan, which is empty unless hasPlan
+	manifest *manifest.Manifest // the deployed plan, which is empty unless hasPlan
 	offsets  plantopic.Offsets
 	report   Report
 	// corrected lists the outputs that the app will correct.
@@ -68,7 +69,7 @@ type reset struct {
 	// scratchPlan is the plan topic if the app is a rebuild, which a reset removes altogether.
 	scratchPlan *client.Topic
 	// lastingFormats is the part of the manifest that survives the reset, or nil.
-	lastingFormats *deploy.Manifest
+	lastingFormats *manifest.Manifest
 }
 
 // hasPlan reports whether the app has run since its last reset.
@@ -83,7 +84,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	if err := r.basis.CheckReplaceable(); err != nil {
 		return err
 	}
-	r.manifest = cmp.Or(r.basis.Manifest, &deploy.Manifest{App: r.cfg.ID})
+	r.manifest = cmp.Or(r.basis.Manifest, &manifest.Manifest{App: r.cfg.ID})
 	r.lastingFormats = r.basis.Lasting()
 	if err := plantopic.CheckNotAdopted(ctx, r.cfg.Client, r.cfg.ID); err != nil {
 		return err
@@ -108,7 +109,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	}
 	obsolete := r.basis.Unfinished.Obsolete
 	read := slices.AppendSeq(slices.Clone(obsolete), maps.Keys(inputs))
-	disposable := slices.Concat(obsolete, deploy.DisposableTopics(r.cfg.ID, r.basis.Manifest, read)) // see risksOfQueuedRedrives
+	disposable := slices.Concat(obsolete, manifest.DisposableTopics(r.cfg.ID, r.basis.Manifest, read)) // see risksOfQueuedRedrives
 	topics, err := r.cfg.Client.Topics(ctx)
 	if err != nil {
 		return err
@@ -188,7 +189,7 @@ func (r *reset) chooseOffsets(ctx context.Context, partitions []client.Partition
 	}
 	r.offsets = make(plantopic.Offsets, len(partitions))
 	commits := committed.ByTopic()
-	rolledUpUntil := r.manifest.Rewound(commits) // the event time up to which the app's rollups have written results
+	rolledUpUntil := deploy.RewoundTime(r.manifest, commits) // the event time up to which the app's rollups have written results
 	for _, p := range partitions {
 		topic := topics[p.Topic]
 		input := report.ResetInput{Topic: p.Topic, Partition: p.Partition, From: -1}
@@ -269,10 +270,10 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 		}
 		return state, nil
 	}
-	places := r.manifest.Places()
+	places := r.manifest.WaitingPlaces()
 	for _, t := range r.manifest.RetiredRepartitions {
 		if t.Role == "sink" { // Places omits removed sinks, but their topics may still hold records
-			places = append(places, deploy.Place{Topic: t.Topic})
+			places = append(places, manifest.WaitingPlace{Topic: t.Topic})
 		}
 	}
 	waiting, err := r.waiting(ctx, places, committed)
@@ -289,8 +290,8 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 
 // waiting returns the topics and stores that may hold unprocessed records. Only the checkpoints show whether a store
 // holds such records, so if any checkpoint is unreadable, waiting assumes that every store does.
-func (r *reset) waiting(ctx context.Context, places []deploy.Place, committed plantopic.Offsets) ([]deploy.Place, error) {
-	query := plantopic.Query{Ends: deploy.TopicsOf(places), SkipUnreadable: true}
+func (r *reset) waiting(ctx context.Context, places []manifest.WaitingPlace, committed plantopic.Offsets) ([]manifest.WaitingPlace, error) {
+	query := plantopic.Query{Ends: manifest.TopicsOf(places), SkipUnreadable: true}
 	snapshot, err := plantopic.ReadSnapshot(ctx, r.cfg.Client, r.cfg.ID, query, time.Now)
 	if err != nil {
 		return nil, err
@@ -365,7 +366,7 @@ func (r *reset) topicsUpstream() map[string][]string {
 	}
 	for _, o := range r.manifest.Operators {
 		if o.Role == prop.Repartition {
-			upstream[plan.RepartitionTopic(r.cfg.ID, o.Topic)], _ = r.manifest.Upstream(o.Name)
+			upstream[plan.RepartitionTopic(r.cfg.ID, o.Topic)], _ = r.manifest.TopicsAndStoresBefore(o.Name)
 		}
 	}
 	return upstream

@@ -8,12 +8,13 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // isResized reports whether an input determines how state is partitioned, and has gained partitions. Rereading such a topic
 // would split a key between two tasks: one for its older records, and one for its newer records.
 func (r *reset) isResized(topic *client.Topic, previous checkpoint.Commit) bool {
-	hasFewerPartitions := func(s deploy.ManifestStore) bool {
+	hasFewerPartitions := func(s manifest.Store) bool {
 		return slices.Contains(s.Sources, topic.Name) && s.Partitions > 0 && int(s.Partitions) < len(topic.Partitions)
 	}
 	needsRescale := slices.ContainsFunc(r.manifest.Stores, hasFewerPartitions)
@@ -32,7 +33,7 @@ func (r *reset) checkEntitiesFit(found map[string]*client.Topic) error {
 		}
 		if count := int32(len(now.Partitions)); t.Partitions > 0 && count > t.Partitions {
 			return fmt.Errorf("topic %s had %d partitions and has %d, and a reset can't move an entity's keys: first %s",
-				t.Topic, t.Partitions, count, r.manifest.MorePartitions(t.Topic, t.Partitions, count).Rescale())
+				t.Topic, t.Partitions, count, deploy.NewMorePartitions(r.manifest, t.Topic, t.Partitions, count).Rescale())
 		}
 	}
 	return nil

@@ -14,11 +14,11 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 const (
-	// format rises with deploy.ManifestFormat, so that an earlier release won't restore a manifest that it would misread.
+	// format rises with manifest.Format, so that an earlier release won't restore a manifest that it would misread.
 	format     = 2
 	indexFile  = "savepoint.json"
 	partSuffix = ".records"
@@ -41,11 +41,11 @@ type index struct {
 type app struct {
 	ID string `json:"id"`
 	// PlanID is the plan topic's ID. Manifest is nil if the app hasn't run since it was reset.
-	PlanID   []byte           `json:"plan_id,omitempty"`
-	Manifest *deploy.Manifest `json:"manifest"`
-	Offsets  []offset         `json:"offsets"`
+	PlanID   []byte             `json:"plan_id,omitempty"`
+	Manifest *manifest.Manifest `json:"manifest"`
+	Offsets  []offset           `json:"offsets"`
 	// Lasting is what the reset has kept of the manifest, if Manifest is nil.
-	Lasting *deploy.Manifest `json:"lasting,omitempty"`
+	Lasting *manifest.Manifest `json:"lasting,omitempty"`
 	// Notes are the other records of the plan topic.
 	Notes map[string]string `json:"notes,omitempty"`
 }
@@ -96,9 +96,9 @@ func (o offset) partition() client.Partition {
 }
 
 // plan returns the manifest, or an empty one.
-func (a *app) plan() *deploy.Manifest {
+func (a *app) plan() *manifest.Manifest {
 	if a.Manifest == nil {
-		return &deploy.Manifest{App: a.ID}
+		return &manifest.Manifest{App: a.ID}
 	}
 	return a.Manifest
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/walk"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // kept is the part of an app that a restore on the same cluster does not rewind. Its keys are the names of topics, and the results of
@@ -16,7 +16,7 @@ type kept map[string]bool
 
 // operatorKey identifies an operator within one manifest. Unnamed operators are numbered, so the same name can mean
 // different operators in two plans.
-func operatorKey(m *deploy.Manifest, name string) string {
+func operatorKey(m *manifest.Manifest, name string) string {
 	return fmt.Sprintf("operator %p %s", m, name)
 }
 func storeKey(name string) string { return "store " + name }
@@ -28,7 +28,7 @@ func storeKey(name string) string { return "store " + name }
 //   - calls that are triggered by a permanent store's topic.
 //
 // Merely reading a permanent store's topic doesn't count, so projections are rewound.
-func findKept(plans ...*deploy.Manifest) kept {
+func findKept(plans ...*manifest.Manifest) kept {
 	links := map[string][]string{}
 	link := func(a, b string) {
 		links[a] = append(links[a], b)
@@ -87,7 +87,7 @@ func findKept(plans ...*deploy.Manifest) kept {
 }
 
 // merge combines two manifests. It takes the kept parts from present, and everything else from saved.
-func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
+func (k kept) merge(saved, present *manifest.Manifest) *manifest.Manifest {
 	m := saved.Clone()
 	if len(k) > 0 {
 		m.Generation = max(m.Generation, present.Generation)
@@ -98,8 +98,8 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 			continue
 		}
 		found := false
-		for _, list := range [][]deploy.ManifestStore{m.Stores, m.RetiredStores} {
-			if i := slices.IndexFunc(list, func(s deploy.ManifestStore) bool { return s.Name == now.Name }); i >= 0 {
+		for _, list := range [][]manifest.Store{m.Stores, m.RetiredStores} {
+			if i := slices.IndexFunc(list, func(s manifest.Store) bool { return s.Name == now.Name }); i >= 0 {
 				now.Operator = list[i].Operator
 				list[i] = now
 				found = true
@@ -114,8 +114,8 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 			continue
 		}
 		found := i < len(present.Topics)
-		for _, list := range [][]deploy.ManifestTopic{m.Topics, m.Repartitions, m.RetiredRepartitions} {
-			if i := slices.IndexFunc(list, func(t deploy.ManifestTopic) bool { return t.Topic == now.Topic && t.Role == now.Role }); i >= 0 {
+		for _, list := range [][]manifest.Topic{m.Topics, m.Repartitions, m.RetiredRepartitions} {
+			if i := slices.IndexFunc(list, func(t manifest.Topic) bool { return t.Topic == now.Topic && t.Role == now.Role }); i >= 0 {
 				now.Operator = list[i].Operator
 				list[i] = now
 				found = true
@@ -128,8 +128,8 @@ func (k kept) merge(saved, present *deploy.Manifest) *deploy.Manifest {
 	return m
 }
 
-// outputs lists the topics and sinks that a plan's rewound parts write to, in the format of [deploy.Description.Outputs].
-func (k kept) outputs(m *deploy.Manifest) (outputs []string) {
+// outputs lists the topics and sinks that a plan's rewound parts write to, in the format of [manifest.Description.Outputs].
+func (k kept) outputs(m *manifest.Manifest) (outputs []string) {
 	for i, t := range slices.Concat(m.Topics, m.Repartitions) {
 		switch {
 		case t.Role != "sink" || k[operatorKey(m, t.Operator)]:

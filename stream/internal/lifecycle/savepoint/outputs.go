@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // planCorrections records in an app's present manifest which keyed outputs it will correct after the restore.
@@ -49,7 +50,7 @@ func (r *restore) planCorrections(ctx context.Context, a *app) error {
 	if len(corrected) > 0 {
 		r.warn("%s", offline.DeletesRows(corrected))
 	}
-	if names := now.manifest.UncorrectableOutputs(r.kept.outputs(now.manifest), corrected); len(names) > 0 && now.hasAdvanced {
+	if names := deploy.UncorrectableOutputs(now.manifest, r.kept.outputs(now.manifest), corrected); len(names) > 0 && now.hasAdvanced {
 		r.warn("%s", offline.KeepsRows(names))
 	}
 	ids := map[string][16]byte{}
@@ -58,7 +59,7 @@ func (r *restore) planCorrections(ctx context.Context, a *app) error {
 			ids[name] = t.ID
 		}
 	}
-	now.manifest.Rewind(outputs, now.decoded.ByTopic(), ids)
+	deploy.Rewind(now.manifest, outputs, now.decoded.ByTopic(), ids)
 	now.lasting = now.manifest.LastingFormats()
 	now.encoded, err = now.manifest.Encode()
 	return errors.Join(append(refusals, err)...)
@@ -66,8 +67,8 @@ func (r *restore) planCorrections(ctx context.Context, a *app) error {
 
 // lowersRows reports whether the records that an input has lost will be missing from an output's corrected rows. If they have
 // expired, the tasks know which windows they belonged to, and leave those alone.
-func (r *restore) lowersRows(m *deploy.Manifest, o deploy.KeyedOutput, input string) bool {
-	gaps := m.Gaps(map[string]deploy.Loss{input: {Beginning: true}})
+func (r *restore) lowersRows(m *manifest.Manifest, o deploy.KeyedOutput, input string) bool {
+	gaps := deploy.Gaps(m, map[string]deploy.Loss{input: {Beginning: true}})
 	keepsWindows := o.HasWindows && slices.Contains(r.expired, input) && !slices.ContainsFunc(gaps, func(gap deploy.Gap) bool { return gap.Operator == o.Operator })
 	return slices.Contains(r.incomplete, input) && !keepsWindows
 }
@@ -80,7 +81,7 @@ func (r *restore) checkOpenWindows(ctx context.Context, a *app) error {
 		return err
 	}
 	commits := r.present[a.ID].decoded.ByTopic()
-	losses := a.plan().AbandonedWindows(commits.Truncations(starts, nil), commits)
+	losses := deploy.AbandonedWindows(a.plan(), commits.Truncations(starts, nil), commits)
 	if len(losses) > 0 && !r.AcceptLostRecords {
 		return errors.New(strings.Join(losses, "; "))
 	}

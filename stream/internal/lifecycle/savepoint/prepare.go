@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file decides what a restore will do with each topic, and collects any reasons to refuse it. It doesn't write
@@ -68,7 +69,7 @@ func (r *restore) prepare(ctx context.Context) error {
 	r.origin = offline.NewOrigin(r.delivered())
 	r.origin.Savepoint = r.ID
 	if !r.report.Moved {
-		var plans []*deploy.Manifest
+		var plans []*manifest.Manifest
 		for _, a := range r.apps {
 			a.Manifest = a.plan() // findKept identifies plans by pointer
 			plans = append(plans, a.Manifest, r.present[a.ID].manifest)
@@ -122,7 +123,7 @@ func (r *restore) readPresent(ctx context.Context, a *app) (err error) {
 		return fmt.Errorf("app %q: %w", a.ID, err)
 	}
 	now := &present{Basis: basis, lasting: basis.Lasting(), encoded: basis.Record.Manifest}
-	now.manifest = cmp.Or(basis.Manifest, &deploy.Manifest{App: a.ID})
+	now.manifest = cmp.Or(basis.Manifest, &manifest.Manifest{App: a.ID})
 	if now.Unfinished.Kind == transition.Restore {
 		var earlier progress
 		if err := now.Unfinished.DecodeDetail(&earlier); err != nil {
@@ -168,7 +169,7 @@ func (r *restore) announce() {
 		}
 		now.hasAdvanced = advanced
 		if advanced {
-			r.progress.Rewound[a.ID] = max(r.progress.Rewound[a.ID], a.plan().Rewound(now.decoded.ByTopic()))
+			r.progress.Rewound[a.ID] = max(r.progress.Rewound[a.ID], deploy.RewoundTime(a.plan(), now.decoded.ByTopic()))
 		}
 		outputs := r.kept.outputs(a.plan())
 		if advanced && len(a.plan().Operators) == 0 {
@@ -176,7 +177,7 @@ func (r *restore) announce() {
 		} else if advanced {
 			r.report.Outputs = append(r.report.Outputs, outputs...)
 		}
-		for _, m := range []*deploy.Manifest{a.plan(), now.manifest} {
+		for _, m := range []*manifest.Manifest{a.plan(), now.manifest} {
 			for _, s := range m.Stores {
 				if r.kept[storeKey(s.Name)] && !slices.Contains(r.report.Kept, s.Name) {
 					r.report.Kept = append(r.report.Kept, s.Name)
@@ -203,7 +204,7 @@ func (r *restore) findDeleted(a *app) {
 	for p := range now.Offsets {
 		sources = append(sources, p.Topic)
 	}
-	own := slices.Concat(a.plan().InternalTopics(), now.Unfinished.Obsolete, deploy.DisposableTopics(a.ID, now.manifest, sources))
+	own := slices.Concat(a.plan().InternalTopics(), now.Unfinished.Obsolete, manifest.DisposableTopics(a.ID, now.manifest, sources))
 	copies := now.manifest.WrittenRowTopics()
 	own = slices.DeleteFunc(own, func(name string) bool { return r.found[name] == nil || r.kept[name] || slices.Contains(copies, name) })
 	for _, t := range r.replaced {
@@ -297,7 +298,7 @@ func (r *restore) checkInput(ctx context.Context, t *topic, now *client.Topic) e
 		grown = grown || ends[t.partition(i)] > p.End
 	}
 	for _, a := range r.apps {
-		writes := func(out deploy.ManifestTopic) bool {
+		writes := func(out manifest.Topic) bool {
 			return out.Topic == t.Name && out.Role == "sink" && !r.kept[operatorKey(a.Manifest, out.Operator)]
 		}
 		if grown && slices.ContainsFunc(a.Manifest.Topics, writes) && slices.Contains(a.sources(), t.Name) {

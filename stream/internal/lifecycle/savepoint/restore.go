@@ -15,10 +15,10 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -54,9 +54,9 @@ type restore struct {
 // present holds an app's metadata on the cluster before the restore.
 type present struct {
 	*offline.Basis
-	manifest *deploy.Manifest // never nil
-	lasting  *deploy.Manifest // what a reset keeps of the manifest, or nil
-	encoded  []byte           // the manifest that the restore commits
+	manifest *manifest.Manifest // never nil
+	lasting  *manifest.Manifest // what a reset keeps of the manifest, or nil
+	encoded  []byte             // the manifest that the restore commits
 	// decoded holds the decoded offsets. Unreadable checkpoints are tolerated, because a restore is one way to replace
 	// them.
 	decoded plantopic.Offsets
@@ -261,13 +261,13 @@ func (r *restore) commitPositions(ctx context.Context) error {
 }
 
 // finalManifest returns a translated app's manifest after the restore, or nil.
-func (r *restore) finalManifest(a *app) *deploy.Manifest {
+func (r *restore) finalManifest(a *app) *manifest.Manifest {
 	now := r.present[a.ID]
 	m := r.kept.merge(a.plan(), now.manifest)
 	if wasReset := len(m.Operators) == 0 && len(m.RetiredStores) == 0; wasReset {
 		return cmp.Or(now.lasting, a.Lasting)
 	}
-	m.Format = deploy.ManifestFormat
+	m.Format = manifest.Format
 	m.Replace(cmp.Or(now.Manifest, now.lasting, now.manifest))
 	return m
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/entity/vaulttopic"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file decides which topics and records go into a savepoint.
@@ -101,7 +101,7 @@ func (s *save) findApps(ctx context.Context) ([]string, error) {
 		}
 		for _, id := range plan.Apps(slices.Collect(maps.Keys(s.found))) { // a stopped app's group expires
 			// Without a manifest, the name only looks like a plan topic's.
-			if m, err := plantopic.ReadManifest(ctx, s.Client, id); m != nil || errors.Is(err, deploy.ErrManifest) {
+			if m, err := plantopic.ReadManifest(ctx, s.Client, id); m != nil || errors.Is(err, manifest.ErrUnreadable) {
 				more = append(more, id)
 			}
 		}
@@ -210,7 +210,7 @@ func (s *save) addApp(ctx context.Context, id string) error {
 	}
 	ctx = client.WithScope(ctx, limits.Check)
 	a, basis, err := s.readApp(ctx, id)
-	if _, isRebuild := plan.RebuildOwner(id); isRebuild && errors.Is(err, deploy.ErrOldManifest) {
+	if _, isRebuild := plan.RebuildOwner(id); isRebuild && errors.Is(err, manifest.ErrOldManifest) {
 		return nil // Leat 0.1 has abandoned the rebuild, and the app's next rebuild will remove it
 	}
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file translates every offset and topic ID that an app stores.
@@ -44,9 +44,9 @@ func (tr translation) translate(a *app) (*app, error) {
 	out.Manifest = a.Manifest.Clone()
 	tr.translateInFlight(out.Manifest.Repartitions)
 	tr.translateInFlight(out.Manifest.RetiredRepartitions)
-	copied := map[string]deploy.TopicCopy{}
+	copied := map[string]manifest.TopicCopy{}
 	for name, id := range tr.ids {
-		copied[name] = deploy.TopicCopy{OriginalID: base64.RawURLEncoding.EncodeToString(tr.topic(name).ID), ID: base64.RawURLEncoding.EncodeToString(id[:])}
+		copied[name] = manifest.TopicCopy{OriginalID: base64.RawURLEncoding.EncodeToString(tr.topic(name).ID), ID: base64.RawURLEncoding.EncodeToString(id[:])}
 	}
 	out.Manifest.Translate(copied)
 	return out, nil
@@ -61,7 +61,7 @@ func (tr translation) all(topic string, offsets []int64) (translated []int64) {
 }
 
 // translateInFlight translates the offsets of the records in flight in a cloned manifest's topics.
-func (tr translation) translateInFlight(topics []deploy.ManifestTopic) {
+func (tr translation) translateInFlight(topics []manifest.Topic) {
 	for i := range topics {
 		t := &topics[i]
 		if _, copied := tr.ids[t.Topic]; !copied {

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Named is what the operator has named. None of it may come from stored data.
@@ -23,7 +23,7 @@ type Named struct {
 	Topics []string
 	// Program is the plan of the program that the operator runs or has exported, or nil. Its topics may be used as the program
 	// uses them, and as Purpose says.
-	Program *deploy.Manifest
+	Program *manifest.Manifest
 	Purpose Purpose
 }
 
@@ -41,7 +41,7 @@ var (
 func (n Named) programAllows(a client.Access) bool {
 	isRequested := func(operation string) bool { return strings.EqualFold(operation, nameOf(a.Operation, "")) }
 	isAlwaysAllowed := a.Operation == kmsg.ACLOperationDescribe || slices.Contains(n.Purpose, a.Operation)
-	allows := func(r deploy.Resource) bool {
+	allows := func(r manifest.Resource) bool {
 		return r.Type == "topic" && r.Name == a.Name && (isAlwaysAllowed || slices.ContainsFunc(r.Operations, isRequested))
 	}
 	return n.Program != nil && (slices.Contains(n.Program.CreatedTopics(), a.Name) || slices.ContainsFunc(n.Program.Resources(), allows))
@@ -50,13 +50,13 @@ func (n Named) programAllows(a client.Access) bool {
 type programKey struct{ app string }
 
 // WithProgram passes [Named.Program] through a function of package admin that has no parameter for it. See [ProgramOf].
-func WithProgram(ctx context.Context, program *deploy.Manifest) context.Context {
+func WithProgram(ctx context.Context, program *manifest.Manifest) context.Context {
 	return context.WithValue(ctx, programKey{program.App}, program)
 }
 
 // ProgramOf returns the program that [WithProgram] has put into ctx for an app, or nil.
-func ProgramOf(ctx context.Context, app string) *deploy.Manifest {
-	program, _ := ctx.Value(programKey{app}).(*deploy.Manifest)
+func ProgramOf(ctx context.Context, app string) *manifest.Manifest {
+	program, _ := ctx.Value(programKey{app}).(*manifest.Manifest)
 	return program
 }
 

@@ -32,7 +32,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // mode says how a scope finds out what the app's users may do.
@@ -94,7 +94,7 @@ func (s *Scope) Check(accesses ...client.Access) error {
 		switch _, isCopy := plan.RebuildOfChangelog(s.app, a.Name); {
 		case s.allows(a, s.isNamed(a)):
 		case isCopy && s.isOwn(a) && plan.ValidName(a.Name): // 0.2 didn't always grant these, and naming one wouldn't let the app read it
-			return fmt.Errorf("%w: the app needs a copy of its state, but %s: %s", client.ErrOutOfScope, s.reason(a), deploy.GrantAdvice)
+			return fmt.Errorf("%w: the app needs a copy of its state, but %s: %s", client.ErrOutOfScope, s.reason(a), manifest.GrantAdvice)
 		case s.allows(a, true) && plan.ValidName(a.Name):
 			unnamed = append(unnamed, a.Name)
 			reasons = append(reasons, s.reason(a))

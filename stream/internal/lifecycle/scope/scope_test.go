@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/metadata"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 const (
@@ -133,8 +133,8 @@ func TestRefusalNamesUserAndOperation(t *testing.T) {
 }
 
 func TestProgramAllowsOnlyItsOperations(t *testing.T) {
-	program := &deploy.Manifest{App: "shop"}
-	program.Topics = []deploy.ManifestTopic{{Topic: "orders", Role: "source"}, {Topic: "totals", Role: "sink", Key: "string", Value: "string"}}
+	program := &manifest.Manifest{App: "shop"}
+	program.Topics = []manifest.Topic{{Topic: "orders", Role: "source"}, {Topic: "totals", Role: "sink", Key: "string", Value: "string"}}
 	for _, c := range []struct {
 		purpose   Purpose
 		operation kmsg.ACLOperation

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -106,7 +107,7 @@ func (c *Checker) readApp(ctx context.Context) (v verdict, err error) {
 // global tables, and the command topics of the app's entities.
 func (c *Checker) missingOutputs(ctx context.Context) ([]string, error) {
 	read, written, _ := c.Topics.Plan().Topics(c.App)
-	outputs := slices.DeleteFunc(deploy.ExternalTopics(c.Topics.Plan()), func(name string) bool {
+	outputs := slices.DeleteFunc(manifest.ExternalTopics(c.Topics.Plan()), func(name string) bool {
 		if entityinfo.Commands.IsOfAny(c.Topics.Plan().Entities, name) {
 			return false
 		}
@@ -152,12 +153,12 @@ type verdict struct {
 	commits deploy.Commits
 
 	// [Checker.compare] sets these fields. restructures is set if the new manifest must be recorded before any task can run, see
-	// [deploy.Description.Structure].
+	// [deploy.Structure].
 	compared     *deploy.Comparison
-	manifest     *deploy.Manifest
+	manifest     *manifest.Manifest
 	restructures bool
 	// previous is the manifest from which this one takes over. It is a stand-in if the record has none.
-	previous *deploy.Manifest
+	previous *manifest.Manifest
 
 	// [Checker.judge] sets the other fields. change leads to the program, and succession has recorded that change in manifest.
 	change     *deploy.Change
@@ -192,7 +193,7 @@ func (c *Checker) judge(ctx context.Context, v *verdict, at stage) (err error) {
 	v.succession = v.change.Succeed(v.commits)
 	v.succession.NoteHandover(c.Now(), c.AcceptDuplicatesIn)
 	v.manifest = v.succession.Manifest()
-	inUse := &deploy.Manifest{Stores: v.manifest.Stores, Collected: v.manifest.Collected}
+	inUse := &manifest.Manifest{Stores: v.manifest.Stores, Collected: v.manifest.Collected}
 	if at != firstStage && !maps.Equal(inUse.Rebuilds(), c.Topics.Manifest().Rebuilds()) { // the process has chosen its changelogs
 		return errOtherRebuild
 	}
@@ -201,12 +202,12 @@ func (c *Checker) judge(ctx context.Context, v *verdict, at stage) (err error) {
 			return err
 		}
 	}
-	v.deployment = v.manifest.Deployment()
+	v.deployment = deploy.Deployment(v.manifest)
 	if f := c.Follower; f != nil {
-		v.deployment.NeedsAllOf = v.manifest.NeedsAllOf(f.Rebuild().AcceptsLossIn)
+		v.deployment.NeedsAllOf = deploy.NeedsAllOf(v.manifest, f.Rebuild().AcceptsLossIn)
 		f.Rebuild().Seeds.AddTo(v.deployment)
 	} else if !c.AcceptLostRecords {
-		v.deployment.NeedsAllOf = v.manifest.NeedsAllOf(v.commits.LacksRecordsOf)
+		v.deployment.NeedsAllOf = deploy.NeedsAllOf(v.manifest, v.commits.LacksRecordsOf)
 	}
 	v.encoded, err = v.manifest.Encode()
 	return err
@@ -245,11 +246,11 @@ func (c *Checker) compare(ctx context.Context, v *verdict, at stage) error {
 }
 
 // compareChange compares the program with the app's recorded plan.
-func (c *Checker) compareChange(ctx context.Context, v *verdict, old *deploy.Manifest, at stage) (err error) {
+func (c *Checker) compareChange(ctx context.Context, v *verdict, old *manifest.Manifest, at stage) (err error) {
 	if first := c.atStart.manifest; first != nil && old.RescaledTo > first.RescaledTo { // the process has outdated partition counts
 		return &report.PlanError{Differences: []string{"the app was rescaled after this process had started: start the process again"}}
 	}
-	structure := old.Structure()
+	structure := deploy.Structure(old)
 	stores := len(old.Stores) + len(old.Repartitions)
 	c.IDs.RanWith(old)
 	v.compared, err = c.comparePlans(ctx, old, v.manifest, at)
@@ -257,15 +258,15 @@ func (c *Checker) compareChange(ctx context.Context, v *verdict, old *deploy.Man
 		return err
 	}
 	lostTopics := len(old.Stores)+len(old.Repartitions) < stores // the comparison removes deleted topics from old
-	v.restructures = structure != v.compared.Program.Structure() || lostTopics
+	v.restructures = structure != deploy.Structure(v.compared.Program) || lostTopics
 	v.previous = old
 	return nil
 }
 
 // comparePlans compares two manifests. old may be nil.
-func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifest, at stage) (*deploy.Comparison, error) {
+func (c *Checker) comparePlans(ctx context.Context, old, program *manifest.Manifest, at stage) (*deploy.Comparison, error) {
 	options := plantopic.CompareOptions{Admitted: at == admittedStage, AtLeastOnce: c.AtLeastOnce, Pending: c.PendingRebuild()}
-	return deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+	return deploy.Advised(program, func(edited *manifest.Manifest) (*deploy.Comparison, error) {
 		compared, err := CompareManifests(ctx, c.Client, old, edited, options, c.AcceptDuplicatesIn)
 		if err != nil || options.Admitted { // the handover checks the cut that it has chosen
 			return compared, err
@@ -276,7 +277,7 @@ func (c *Checker) comparePlans(ctx context.Context, old, program *deploy.Manifes
 
 // CompareManifests is the part of a comparison that needs only the program's manifest, so that it also works for an exported
 // plan. old may be nil. accepted is [Config.AcceptDuplicatesIn].
-func CompareManifests(ctx context.Context, c *client.Client, old, program *deploy.Manifest, o plantopic.CompareOptions, accepted []string) (*deploy.Comparison, error) {
+func CompareManifests(ctx context.Context, c *client.Client, old, program *manifest.Manifest, o plantopic.CompareOptions, accepted []string) (*deploy.Comparison, error) {
 	compared, err := plantopic.Compare(ctx, c, old, program, o)
 	if err != nil {
 		return nil, err
@@ -313,7 +314,7 @@ func (c *Checker) isChanging(ctx context.Context, record transition.Record) bool
 }
 
 // noteTopics adds the IDs of the inputs and outputs to the app's manifest, and marks the compacted ones.
-func (c *Checker) noteTopics(ctx context.Context, manifest *deploy.Manifest) error {
+func (c *Checker) noteTopics(ctx context.Context, manifest *manifest.Manifest) error {
 	var names []string
 	for _, t := range manifest.Topics {
 		names = append(names, t.Topic)

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // ErrOffsetsForgotten means that the cluster has deleted the committed offsets of an app that has processed records.
@@ -41,7 +41,7 @@ func (c *Checker) CheckOffsets(ctx context.Context) error {
 // checkNeverCommitted returns [ErrOffsetsForgotten] with a remedy if it finds proof that the app has committed offsets.
 func (c *Checker) checkNeverCommitted(ctx context.Context) error {
 	// These changelogs' records are always committed together with offsets. A permanent store's records can predate the app.
-	changelogs := deploy.ChangelogsWhere(c.Topics.Manifest().Stores, (*deploy.ManifestStore).IsReplaceable)
+	changelogs := manifest.ChangelogsWhere(c.Topics.Manifest().Stores, (*manifest.Store).IsReplaceable)
 	remedy := fmt.Sprintf("start the app over with `leat app reset %s`", c.App)
 	inputs, _, _ := c.Topics.Plan().Topics(c.App)
 	inputs = slices.DeleteFunc(inputs, c.Topics.Internal)

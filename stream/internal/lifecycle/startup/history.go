@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -59,14 +60,14 @@ func (c *Checker) checkSetByOthers(ctx context.Context) error {
 }
 
 // recomputableChangelogs returns the changelogs of some operators' stores, except for Permanent ones.
-func recomputableChangelogs(m *deploy.Manifest, operators []string) []string {
+func recomputableChangelogs(m *manifest.Manifest, operators []string) []string {
 	owners := slices.Clone(operators)
 	for _, o := range m.Operators {
 		if o.Store == "" && slices.Contains(operators, o.Name) {
 			owners = append(owners, o.Inputs...) // a processor's stores are among its inputs
 		}
 	}
-	return deploy.ChangelogsWhere(m.Stores, func(s *deploy.ManifestStore) bool { return s.IsReplaceable() && slices.Contains(owners, s.Operator) })
+	return manifest.ChangelogsWhere(m.Stores, func(s *manifest.Store) bool { return s.IsReplaceable() && slices.Contains(owners, s.Operator) })
 }
 
 // checkKeptInput returns an error if another program's offset in a topic affects a Permanent store. A reset can't repair that,

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/cut"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // probeInterval is how often a [Probe] reads the previous version's offsets.
@@ -86,8 +87,8 @@ func (p *Probe) choose(ctx context.Context, order *Cut) (err error) {
 }
 
 func (p *Probe) chooseEnds(ctx context.Context) (err error) {
-	queues := slices.DeleteFunc(p.Checker.PlacesToDrain().Required, func(place deploy.Place) bool { return place.Store != nil })
-	p.ends, err = plantopic.ListOffsets(ctx, p.Checker.Client, deploy.TopicsOf(queues), client.LatestOffset)
+	queues := slices.DeleteFunc(p.Checker.PlacesToDrain().Required, func(place manifest.WaitingPlace) bool { return place.Store != nil })
+	p.ends, err = plantopic.ListOffsets(ctx, p.Checker.Client, manifest.TopicsOf(queues), client.LatestOffset)
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -16,16 +17,16 @@ import (
 func (c *Checker) PendingRebuild() *deploy.Rebuild { return c.atStart.compared.Rebuild }
 
 // ServingManifest returns the manifest that was recorded during Prepare, or an empty one. It includes topics that have been deleted.
-func (c *Checker) ServingManifest() (*deploy.Manifest, error) {
+func (c *Checker) ServingManifest() (*manifest.Manifest, error) {
 	recorded, err := plantopic.ManifestOf(c.atStart.record)
-	return cmp.Or(recorded, &deploy.Manifest{App: c.App}), err
+	return cmp.Or(recorded, &manifest.Manifest{App: c.App}), err
 }
 
 // PlacesToDrain lists where a handover waits for the previous version's records in flight.
 type PlacesToDrain struct {
 	// Required has the places whose records would make Verify refuse the deploy. All also has the other repartition topics,
 	// so that a record usually passes through the functions of only one version.
-	Required, All []deploy.Place
+	Required, All []manifest.WaitingPlace
 }
 
 // PlacesToDrain returns the places that Prepare has found.

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // amendPlan repeats the comparison with the recorded plan, and records this program's plan if it differs. If hasTasks is
@@ -150,8 +151,8 @@ func (d *Deployer) logConsequences(v *verdict) {
 }
 
 // logStarts logs where the results begin for each windowed store that this deploy has added.
-func (d *Deployer) logStarts(recorded *deploy.Manifest) {
-	began := recorded.Deployment().Began
+func (d *Deployer) logStarts(recorded *manifest.Manifest) {
+	began := deploy.Deployment(recorded).Began
 	for _, s := range recorded.Stores {
 		if time, found := began[s.Name]; found && recorded.AwaitsBackfill(s.Name) {
 			d.Log.Info().Str("operator", s.Operator).Str("until", plan.TimeText(s.Windows.PartialUntil(time))).

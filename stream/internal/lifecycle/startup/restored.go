@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -20,11 +21,11 @@ import (
 //
 // The app's own data needs no repair. Other systems are ahead, though, and the cluster may only be a rehearsal. So an app
 // that touches other systems doesn't start until the operator has confirmed. The first process that runs records the
-// restore in the ledger (see [deploy.Restore]), and no other process asks again.
+// restore in the ledger (see [manifest.Restore]), and no other process asks again.
 
 // checkRestore sets change.RestoredTo if the app has yet to run on a restored cluster. It returns a [report.HistoryError]
 // if that needs the operator's confirmation.
-func (c *Checker) checkRestore(ctx context.Context, old *deploy.Manifest, change *deploy.Change, commits deploy.Commits) error {
+func (c *Checker) checkRestore(ctx context.Context, old *manifest.Manifest, change *deploy.Change, commits deploy.Commits) error {
 	if c.Follower != nil { // a rebuild has no effects, and its app has made this check
 		return nil
 	}
@@ -62,7 +63,7 @@ func (c *Checker) checkRestore(ctx context.Context, old *deploy.Manifest, change
 //
 // A damaged backup can lose the offsets of an idle task, and keep those that busy tasks have committed later.
 // [Checker.CheckOffsets] only notices if all offsets are gone.
-func (c *Checker) checkRestoredOffsets(ctx context.Context, old *deploy.Manifest, commits deploy.Commits) error {
+func (c *Checker) checkRestoredOffsets(ctx context.Context, old *manifest.Manifest, commits deploy.Commits) error {
 	if c.AcceptLostRecords {
 		return nil
 	}
@@ -143,15 +144,15 @@ func (c *Checker) consequencesOfRestore(change *deploy.Change) (lines []string) 
 	return lines
 }
 
-func describeRestoredSink(sink plan.Sink, convergence deploy.Convergence) string {
+func describeRestoredSink(sink plan.Sink, convergence manifest.Convergence) string {
 	subject := fmt.Sprintf("Sink %q", sink.Operator)
 	if sink.Target.Destination != "" {
 		subject += " (" + sink.Target.Destination + ")"
 	}
 	switch {
-	case convergence == deploy.Swept && sink.Target.Sweep != nil:
+	case convergence == manifest.Swept && sink.Target.Sweep != nil:
 		return subject + " will overwrite its rows with the restored ones, and delete all rows that the app doesn't have, whoever wrote them."
-	case convergence == deploy.Continues:
+	case convergence == manifest.Continues:
 		return subject + " keeps the newer results that it has. It may receive some of them again, or other results in their place."
 	}
 	return subject + " will overwrite its rows with the restored ones. Rows that were only added later will remain."

@@ -9,9 +9,9 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
@@ -22,7 +22,7 @@ type Result struct {
 	topics *topics.Set
 	ids    *topics.IDs
 
-	// ready is closed once settled is set. settled holds a *deploy.Ledger, and deployment holds a *plan.Deployment.
+	// ready is closed once settled is set. settled holds a *manifest.Ledger, and deployment holds a *plan.Deployment.
 	// They don't use atomic.Pointer, because every user's program would have to recompile its generic methods.
 	ready               chan struct{}
 	settled, deployment atomic.Value
@@ -51,8 +51,8 @@ func (r *Result) Deployment() *plan.Deployment {
 }
 
 // lastSettled returns the ledger that the last Settle has found, or nil before the first one.
-func (r *Result) lastSettled() *deploy.Ledger {
-	ledger, _ := r.settled.Load().(*deploy.Ledger)
+func (r *Result) lastSettled() *manifest.Ledger {
+	ledger, _ := r.settled.Load().(*manifest.Ledger)
 	return ledger
 }
 
@@ -62,18 +62,18 @@ func (r *Result) FromReset(changelog state.LogID) bool {
 	if r.IsSettled() && r.isReset {
 		return true
 	}
-	return slices.ContainsFunc(r.topics.Manifest().Stores, func(s deploy.ManifestStore) bool {
+	return slices.ContainsFunc(r.topics.Manifest().Stores, func(s manifest.Store) bool {
 		return s.Rebuild != "" && r.ids.LastID(s.Changelog) == changelog
 	})
 }
 
-// IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see deploy.Ledger.Renewed.
+// IsRenewed reports whether the topic of a sink has replaced an earlier one on purpose, see manifest.Ledger.Renewed.
 func (r *Result) IsRenewed(topic string) bool {
 	return r.lastSettled().Renewed.Contains(topic)
 }
 
 // Restore describes the restored cluster on which the app has continued, if any.
-func (r *Result) Restore() deploy.Restore { return r.lastSettled().Restore }
+func (r *Result) Restore() manifest.Restore { return r.lastSettled().Restore }
 
 // predates reports whether the process has settled before a reset or a restore, so that what it has found is obsolete.
 func (r *Result) predates(o transition.Origin) bool {

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -82,7 +83,7 @@ func (d *Deployer) IsRescaling() bool { return d.rescales && !d.result.IsSettled
 // NeedsHandover reports whether the process can't simply begin in a vacant app, because its changelogs are incomplete.
 func (d *Deployer) NeedsHandover() bool { return d.IsRebuilding() || d.IsRescaling() }
 
-// programID hashes the sub-topologies, their source topics and the [deploy.Description.Structure].
+// programID hashes the sub-topologies, their source topics and the [deploy.Structure].
 func programID(p *plan.Physical, app string) string {
 	h := fnv.New64a()
 	for i := range p.SubTopologies {
@@ -93,7 +94,7 @@ func programID(p *plan.Physical, app string) string {
 			fmt.Fprintln(h, rollupinfo.Protocol)
 		}
 	}
-	fmt.Fprint(h, deploy.NewManifest(p, app, nil).Structure())
+	fmt.Fprint(h, deploy.Structure(manifest.New(p, app, nil)))
 	return fmt.Sprintf("%016x", h.Sum64())
 }
 

@@ -31,7 +31,7 @@ func (c *Checker) leaveOutTruncated(ctx context.Context, next *deploy.Succession
 	}
 	for _, o := range next.LeaveOutTruncated(lost) {
 		if !seeds.Has(o.Store) {
-			until := o.Windows.PartialUntil(next.Manifest().Deployment().Began[o.Store])
+			until := o.Windows.PartialUntil(deploy.Deployment(next.Manifest()).Began[o.Store])
 			c.Log.Warn().Str("operator", o.Name).Str("until", plan.TimeText(until)).
 				Msg("an input has lost its oldest records, so the windows that begin at or before this time are left out and keep their previous results")
 		}
@@ -44,7 +44,7 @@ const inputStartInterval = 10 * time.Minute
 
 // FollowRetention keeps [plan.Deployment.InputStart] up to date until ctx ends. Call it after Settle.
 func (d *Deployer) FollowRetention(ctx context.Context) {
-	inputs := d.Topics.Manifest().InputsOfClosedWindows()
+	inputs := deploy.InputsOfClosedWindows(d.Topics.Manifest())
 	for len(inputs) > 0 && d.Follower == nil {
 		starts, err := d.inputStarts(ctx, inputs)
 		if err == nil {

@@ -156,7 +156,7 @@ func (d *Deployer) adoptRebuild(ctx context.Context, v *verdict, outcome deploy.
 	}
 	outcome.Findings = result.Findings
 	v.succession.Adopt(outcome)
-	adopted := v.manifest.Deployment()
+	adopted := deploy.Deployment(v.manifest)
 	adopted.NeedsAllOf = v.deployment.NeedsAllOf
 	v.deployment = adopted
 	v.encoded, err = v.manifest.Encode()

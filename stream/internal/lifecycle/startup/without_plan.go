@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // compareWithoutPlan checks the program against an app that has no recorded plan. The app is new, has been reset, or has lost its
@@ -21,14 +22,14 @@ func (c *Checker) compareWithoutPlan(ctx context.Context, v *verdict, at stage) 
 	if err != nil {
 		return err
 	}
-	own := deploy.NewManifest(c.Topics.Plan().WithRebuilds(nil), c.App, nil).InternalTopics()
+	own := manifest.New(c.Topics.Plan().WithRebuilds(nil), c.App, nil).InternalTopics()
 	isPlanLost := slices.ContainsFunc(own, func(topic string) bool { return slices.Contains(existing, topic) })
 
 	// If the app has offsets but none of its stores, as after a reset that had to keep some offsets, the stores have missed records.
 	// That is the same as adding them to a program that had none.
-	var old *deploy.Manifest
+	var old *manifest.Manifest
 	if hasRead && mine.Durable() && !isPlanLost {
-		old = &deploy.Manifest{App: c.App}
+		old = &manifest.Manifest{App: c.App}
 	}
 	v.compared, err = c.comparePlans(ctx, old, v.manifest, at)
 	if err != nil {
@@ -57,7 +58,7 @@ func (c *Checker) compareWithoutPlan(ctx context.Context, v *verdict, at stage) 
 }
 
 // firstPredecessor returns the manifest from which the first program takes over, with what a reset has kept.
-func (c *Checker) firstPredecessor(ctx context.Context, v *verdict) (*deploy.Manifest, error) {
+func (c *Checker) firstPredecessor(ctx context.Context, v *verdict) (*manifest.Manifest, error) {
 	saved, err := plantopic.LastingFormatsOf(v.record)
 	if err != nil {
 		return nil, err
@@ -68,7 +69,7 @@ func (c *Checker) firstPredecessor(ctx context.Context, v *verdict) (*deploy.Man
 
 // lostWithPlan says what else an app needs that has lost its plan, or returns "". The app reads the topics in read, and those in
 // existing are all that the cluster has.
-func lostWithPlan(m *deploy.Manifest, read, existing []string, commits deploy.Commits) string {
+func lostWithPlan(m *manifest.Manifest, read, existing []string, commits deploy.Commits) string {
 	isFromRebuild := func(name string) bool { return strings.HasPrefix(name, plan.RebuildApp(m.App, "")) }
 	isMissing := func(name string) bool { return !slices.Contains(existing, name) }
 	mayBeImported := func(input string) bool { return m.ReadsEvents(input) && !commits.HasRead(input) }

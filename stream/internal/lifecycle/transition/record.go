@@ -17,7 +17,7 @@ type Record struct {
 	// Program identifies the programs that may run the app's tasks. Programs share an ID if they can run side by side.
 	// It is "" until the first start, and again after a reset, a restore or a rescale in place.
 	Program string `json:"program,omitempty"`
-	// Manifest is the generation's encoded deploy.Manifest, or nil.
+	// Manifest is the generation's encoded manifest.Manifest, or nil.
 	Manifest json.RawMessage `json:"manifest,omitempty"`
 	// Origin is the zero value until the first reset or restore.
 	Origin Origin `json:"origin,omitzero"`

@@ -8,13 +8,13 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/stream/internal/engine/assign"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // version identifies the running program for display. It needs both the build and the plan: flags can change the
 // topology within one build, and the plan doesn't reflect changes inside functions.
 func (m *Member) version() assign.Version {
-	manifest, _ := deploy.NewManifest(m.cfg.Plan, m.cfg.App, nil).Encode() // can't fail: the same manifest was encoded at startup
+	manifest, _ := manifest.New(m.cfg.Plan, m.cfg.App, nil).Encode() // can't fail: the same manifest was encoded at startup
 	info, _ := debug.ReadBuildInfo()
 	return assign.Version{Build: buildOf(cmp.Or(info, &debug.BuildInfo{})), Plan: fmt.Sprintf("%.4x", sha256.Sum256(manifest))}
 }

@@ -40,8 +40,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/process/coalesce"
 )
 
@@ -71,7 +71,7 @@ type Tracker struct {
 	latest atomic.Pointer[view]
 
 	// Only readView uses these.
-	flow    deploy.Flow
+	flow    manifest.Flow
 	version planVersion
 	layout  *layout
 
@@ -90,7 +90,7 @@ type proof struct {
 }
 
 // New returns a tracker for use inside the app. read must return a snapshot with the given topics' end offsets.
-func New(app string, flow deploy.Flow, read func(ctx context.Context, topics []string) (*progress.Snapshot, error)) *Tracker {
+func New(app string, flow manifest.Flow, read func(ctx context.Context, topics []string) (*progress.Snapshot, error)) *Tracker {
 	t := &Tracker{app: app, flow: flow, read: read, proofs: map[route][]*proof{}}
 	t.views = coalesce.New(readGap, t.readView)
 	return t

@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // view is a snapshot with the layout to which it refers. It does not change.
@@ -24,7 +24,7 @@ type view struct {
 // layout identifies the plan and the topics that a snapshot's offsets refer to. It changes when the plan changes, or
 // when a topic is deleted, created or given more partitions. Snapshots with different layouts can't be combined.
 type layout struct {
-	flow   deploy.Flow
+	flow   manifest.Flow
 	topics map[string]topicVersion // the flow's existing topics
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -156,8 +157,8 @@ func TestWhichReadersCountTwice(t *testing.T) {
 	} {
 		top := topology.New()
 		c.read(top.From(in))
-		manifest := deploy.NewManifest(plan.Open(get(top.Build())(t)), "reader", nil)
-		if got := fmt.Sprint(manifest.FollowRepeats()(in.Name)); got != c.want {
+		manifest := manifest.New(plan.Open(get(top.Build())(t)), "reader", nil)
+		if got := fmt.Sprint(deploy.FollowRepeats(manifest)(in.Name)); got != c.want {
 			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -23,8 +24,8 @@ func TestStartAfterInterruptedFirstStart(t *testing.T) {
 	}
 	physical := plan.Open(get(top.Build())(c))
 	isRefused := func() bool {
-		recorded := deploy.NewManifest(physical, "shop", nil)
-		program := deploy.NewManifest(physical, "shop", nil)
+		recorded := manifest.New(physical, "shop", nil)
+		program := manifest.New(physical, "shop", nil)
 		compared := get(plantopic.Compare(t.Context(), c.client, recorded, program, plantopic.CompareOptions{}))(c)
 		return compared.Class == deploy.Incompatible
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -16,12 +17,12 @@ import (
 type letters = *topology.Stream[string, string]
 
 // manifestOf returns the manifest of a program that reads the topic in, and may read another one.
-func manifestOf(t *testing.T, build func(s, other letters)) *deploy.Manifest {
+func manifestOf(t *testing.T, build func(s, other letters)) *manifest.Manifest {
 	top := topology.New()
 	other := top.From(topology.NewTopic("other", serde.String, serde.String))
 	other.To(out)
 	build(top.From(in), other)
-	return deploy.NewManifest(plan.Open(get(top.Build())(t)), "shop", nil)
+	return manifest.New(plan.Open(get(top.Build())(t)), "shop", nil)
 }
 
 func countIn(s letters, name string, windows topology.Windows) letters {
@@ -49,10 +50,10 @@ func TestStoresThatNeedLostRecords(t *testing.T) {
 			countIn(countIn(s, "a", topology.Session(time.Hour)), "b", hours).To(out)
 		}, "b", "a b"},
 	} {
-		manifest := manifestOf(t, test.build)
+		m := manifestOf(t, test.build)
 		for loss, want := range map[deploy.Loss]string{{}: "", {Beginning: true}: test.truncated, {Compacted: true}: test.compacted} {
 			var stores []string
-			for _, gap := range manifest.Gaps(map[string]deploy.Loss{in.Name: loss}) {
+			for _, gap := range deploy.Gaps(m, map[string]deploy.Loss{in.Name: loss}) {
 				if gap.Store != "" {
 					stores = append(stores, gap.Store)
 				}
@@ -67,15 +68,15 @@ func TestStoresThatNeedLostRecords(t *testing.T) {
 func swap(key, value string) (string, string) { return value, key }
 
 func TestWindowsLeaveOutWhatUpstreamWindowsLack(t *testing.T) {
-	manifest := manifestOf(t, func(s, other letters) {
+	m := manifestOf(t, func(s, other letters) {
 		countIn(countIn(s, "minutes", topology.Tumbling(time.Minute)), "seconds", topology.Tumbling(time.Second)).To(out)
 		countIn(other, "complete", topology.Tumbling(time.Minute)).To(out)
 	})
 	lost := map[string][]deploy.Truncation{in.Name: {{Gap: checkpoint.Gap{Kind: checkpoint.AtStart, Until: 70_000}}}}
-	next := deploy.NewChange(&deploy.Manifest{}, manifest).Succeed(nil)
+	next := deploy.NewChange(&manifest.Manifest{}, m).Succeed(nil)
 	next.LeaveOutTruncated(lost)
 	want := map[string]int64{"minutes": 70_000, "seconds": 119_999}
-	if got := next.Manifest().Deployment().Began; !maps.Equal(got, want) {
+	if got := deploy.Deployment(next.Manifest()).Began; !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

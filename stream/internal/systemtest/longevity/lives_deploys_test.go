@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/testenv/generate"
 )
 
@@ -33,7 +34,7 @@ func (l *life) describePlan() string {
 		return p.Topic == plan.ProgressTopic(l.app) || strings.HasPrefix(p.Topic, plan.RebuildApp(l.app, ""))
 	})
 	if m := l.manifest(); m != nil {
-		return fmt.Sprint("structure ", m.Structure(), " of generation ", m.Generation, " with ", partitions)
+		return fmt.Sprint("structure ", deploy.Structure(m), " of generation ", m.Generation, " with ", partitions)
 	}
 	return fmt.Sprint("no plan with ", partitions)
 }
@@ -195,7 +196,7 @@ func (l *life) drain() {
 }
 
 // manifest returns the plan that the app ran last, or nil.
-func (l *life) manifest() *deploy.Manifest {
+func (l *life) manifest() *manifest.Manifest {
 	manifest, err := plantopic.ReadManifest(l.t.Context(), l.client, l.app)
 	l.must(err)
 	return manifest

@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/testenv/generate"
 )
 
@@ -127,7 +127,7 @@ func (l *life) noteLoad(p *proposal) {
 	if len(l.flow.left) > 0 {
 		l.note("under load: until after the cutover")
 	}
-	if slices.ContainsFunc(l.manifest().Repartitions, func(t deploy.ManifestTopic) bool { return len(t.InFlight) > 0 }) {
+	if slices.ContainsFunc(l.manifest().Repartitions, func(t manifest.Topic) bool { return len(t.InFlight) > 0 }) {
 		l.note("under load: with records in flight")
 	}
 }

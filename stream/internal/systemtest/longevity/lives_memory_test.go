@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/testenv/generate"
 	"github.com/leatlog/leat/stream/internal/testenv/memcluster"
 	"github.com/leatlog/leat/stream/streamtest"
@@ -204,7 +205,7 @@ func (m memoryLife) compareAfterRetention(next generate.Case) *deploy.Comparison
 	for _, t := range running.Topics {
 		history.Losses[t.Topic] = deploy.Loss{Beginning: t.Role == "source"}
 	}
-	compared, err := deploy.Advised(m.compare(next).Program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+	compared, err := deploy.Advised(m.compare(next).Program, func(edited *manifest.Manifest) (*deploy.Comparison, error) {
 		return deploy.NewComparison(running, edited, history), nil
 	})
 	m.must(err)

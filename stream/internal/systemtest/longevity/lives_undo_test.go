@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/testenv/generate"
 	"github.com/leatlog/leat/stream/internal/testenv/model"
 )
@@ -34,7 +35,7 @@ func undoAfterLoss(l *life) {
 }
 
 // lastHandover identifies the handover that a rollback would undo. It returns "" if there is none.
-func lastHandover(m *deploy.Manifest) string {
+func lastHandover(m *manifest.Manifest) string {
 	if m == nil || m.Previous == nil {
 		return ""
 	}
@@ -42,7 +43,7 @@ func lastHandover(m *deploy.Manifest) string {
 }
 
 // unfinishedSteps returns [generate.Facts.Unfinished].
-func unfinishedSteps(m *deploy.Manifest) (steps []int) {
+func unfinishedSteps(m *manifest.Manifest) (steps []int) {
 	if lastHandover(m) == "" {
 		return nil
 	}

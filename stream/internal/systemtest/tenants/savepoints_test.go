@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/secured"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -236,7 +236,7 @@ func checkGrantsWithoutCopies(c *cluster) {
 	for _, args := range [][]string{{"app", "reset", tenant}, {"app", "restore", c.newSavepoint(), "--app", tenant}} {
 		for _, flag := range []string{"--dry-run", "--yes"} {
 			_, err := c.run(c.t.Context(), append(args, flag)...)
-			c.wantError(err, "shop-rebuild-", deploy.GrantAdvice)
+			c.wantError(err, "shop-rebuild-", manifest.GrantAdvice)
 		}
 	}
 	c.runApp(tenant, 2)

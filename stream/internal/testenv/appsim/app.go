@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -74,7 +74,7 @@ func newStreamApp(c *cluster) (*streamApp, error) {
 	}
 	a.plan = plan.Open(compiled)
 	existing := map[string]int32{}
-	for _, name := range deploy.ExternalTopics(a.plan) {
+	for _, name := range manifest.ExternalTopics(a.plan) {
 		existing[name] = brokersim.AppPartitions
 	}
 	a.layout, err = assign.NewLayout(a.plan, appName, existing)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
 )
@@ -76,8 +77,8 @@ func (e *Editor) Follow(refused Case, compared *deploy.Comparison, edits []deplo
 
 // stepOfOperator returns the step that has built an operator, or -1. An output is recognized by its topic. Any other operator
 // without a name is recognized by its version, which an [Editor] never gives to two steps.
-func (c Case) stepOfOperator(m *deploy.Manifest, name string) int {
-	at := slices.IndexFunc(m.Operators, func(o deploy.ManifestOperator) bool { return o.Name == name })
+func (c Case) stepOfOperator(m *manifest.Manifest, name string) int {
+	at := slices.IndexFunc(m.Operators, func(o manifest.Operator) bool { return o.Name == name })
 	for id, s := range c.Program {
 		isNamed := name == stepName(id) || strings.HasPrefix(name, stepName(id)+"-")
 		writes := s.Op == model.To && at >= 0 && (strings.HasSuffix(m.Operators[at].Topic, c.Topic(id)) || strings.HasSuffix(name, c.Topic(id)))
@@ -91,7 +92,7 @@ func (c Case) stepOfOperator(m *deploy.Manifest, name string) int {
 }
 
 // valueSerde returns the name of the serde for the values in an operator's store.
-func valueSerde(m *deploy.Manifest, operator string) (name string) {
+func valueSerde(m *manifest.Manifest, operator string) (name string) {
 	for _, s := range m.Stores {
 		for _, t := range s.Types {
 			if strings.TrimSuffix(s.Operator, ".rows") == operator && !t.Key {

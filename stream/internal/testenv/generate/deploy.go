@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/testenv/model"
 	"github.com/leatlog/leat/stream/internal/testenv/schedule"
 )
@@ -139,7 +140,7 @@ func (c Case) certainties() []certainty {
 }
 
 // expected returns the records that an output must contain at the given certainty, and the keys that it may omit.
-func (c Case) expected(to int, emitted []model.Record, certain certainty, deployed *deploy.Manifest) (_ []model.Record, optional map[string]bool) {
+func (c Case) expected(to int, emitted []model.Record, certain certainty, deployed *manifest.Manifest) (_ []model.Record, optional map[string]bool) {
 	from := c.Program[to].In[0]
 	reached := int64(plan.NoTime)
 	for _, e := range deployed.Entries {
@@ -151,7 +152,7 @@ func (c Case) expected(to int, emitted []model.Record, certain certainty, deploy
 		optional[model.Name(r.Key, r.Window)] = (certain == finalGroups && r.Value == "0") || (certain == retainedRows && r.Window.End <= reached)
 	}
 	for _, s := range deployed.Stores {
-		began, added := deployed.Deployment().Began[s.Name]
+		began, added := deploy.Deployment(deployed).Began[s.Name]
 		if w := c.Program[from].Windows; w.Kind == model.Session {
 			began += w.Size
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/testenv/model"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink"
@@ -31,7 +32,7 @@ type Life struct {
 	// Former makes Build return the program as it was before the deploy that adds steps (see deploy.go). Deployed is the
 	// manifest that this deploy wrote.
 	Former   bool
-	Deployed *deploy.Manifest
+	Deployed *manifest.Manifest
 	// isForLife is set by [ForLife].
 	isForLife bool
 	// Editable is set if the program has spare step indexes for edits. Dropped holds the names of the stores that it
@@ -124,9 +125,9 @@ func (c Case) hasOnlyShortWindows() bool {
 
 // AfterReset returns the case as it behaves after a reset. If input has been deleted, the app skips the earliest
 // windows as incomplete, so the model must skip them too. first is the manifest that the app wrote after the reset.
-func (c Case) AfterReset(first *deploy.Manifest) Case {
+func (c Case) AfterReset(first *manifest.Manifest) Case {
 	c.Program = slices.Clone(c.Program)
-	began := first.Deployment().Began
+	began := deploy.Deployment(first).Began
 	for id := range c.Program {
 		c.Program[id].CompleteFrom = 0
 		for _, s := range first.Stores {

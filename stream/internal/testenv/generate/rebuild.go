@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/testenv/memcluster"
 	"github.com/leatlog/leat/stream/internal/testenv/model"
 	"github.com/leatlog/leat/stream/internal/testenv/schedule"
@@ -108,8 +109,8 @@ func (c Case) correctsUpdates(to int) bool {
 	if c.Program[to].How.Sink {
 		topic = plan.SinkTopic(c.appOf(to), topic)
 	}
-	return slices.ContainsFunc(c.Deployed.Corrections, func(correction deploy.Correction) bool {
-		mayDiffer := func(o deploy.ManifestOperator) bool {
+	return slices.ContainsFunc(c.Deployed.Corrections, func(correction manifest.Correction) bool {
+		mayDiffer := func(o manifest.Operator) bool {
 			return o.Store == correction.Store && o.Time == prop.TaskTime
 		}
 		return correction.Output == "topic "+topic && (correction.Previous == "" || slices.ContainsFunc(c.Deployed.Operators, mayDiffer))

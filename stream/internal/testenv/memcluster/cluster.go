@@ -19,13 +19,14 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Cluster has the topics and the committed offsets of one app. It implements [worker.Topics].
 type Cluster struct {
 	Log Topics
 	// Manifest is the manifest that a real app would have recorded. [New] leaves it nil.
-	Manifest *deploy.Manifest
+	Manifest *manifest.Manifest
 	// Rebuild is nil unless the app is a rebuild.
 	Rebuild *Rebuild
 	// Commits is the number of commits so far.

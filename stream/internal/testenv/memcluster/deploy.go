@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Topics has committed records by topic and partition. A record's offset is its index.
@@ -22,7 +23,7 @@ func Launch(p *plan.Physical, app string, log Topics, partitions func(topic stri
 		return nil, err
 	}
 	c := New(p, app, layout, sizes)
-	c.Manifest = deploy.NewManifest(p, app, layout.Partitions)
+	c.Manifest = manifest.New(p, app, layout.Partitions)
 	c.newPartitions = partitions
 	c.share(log)
 	return c, nil
@@ -98,10 +99,10 @@ func (c *Cluster) Compare(p *plan.Physical) (*Deploy, error) {
 			}
 		}
 	}
-	program := deploy.NewManifest(p, c.app, layout.Partitions)
+	program := manifest.New(p, c.app, layout.Partitions)
 	assumeFeedFormats(program, c.Manifest, history.Commits)
 	var d *Deploy
-	_, err = deploy.Advised(program, func(edited *deploy.Manifest) (*deploy.Comparison, error) {
+	_, err = deploy.Advised(program, func(edited *manifest.Manifest) (*deploy.Comparison, error) {
 		attempt := &Deploy{serving: c, Comparison: deploy.NewComparison(c.Manifest, edited, history)}
 		attempt.settleDifferences()
 		if edited == program {
@@ -122,7 +123,7 @@ func (d *Deploy) settleDifferences() {
 	c := d.serving
 	d.Differences = slices.DeleteFunc(d.Differences, func(difference deploy.Difference) bool {
 		leftovers := difference.Leftovers()
-		return leftovers != nil && !slices.ContainsFunc(deploy.TopicsOf(leftovers), c.hasRecords)
+		return leftovers != nil && !slices.ContainsFunc(manifest.TopicsOf(leftovers), c.hasRecords)
 	})
 	if d.Rebuild != nil {
 		for _, topic := range d.Rebuild.Outputs {
@@ -132,7 +133,7 @@ func (d *Deploy) settleDifferences() {
 		}
 	}
 	waiting := c.Snapshot(time.Time{}).Waiting(d.AbandonedPlaces())
-	canAwaitDrain := func(p deploy.Place) bool { return d.Abandoning(p).CanAwaitDrain(p) }
+	canAwaitDrain := func(p manifest.WaitingPlace) bool { return d.Abandoning(p).CanAwaitDrain(p) }
 	d.NeedsDrain = deploy.ClassOf(d.Differences) != deploy.Incompatible && slices.ContainsFunc(waiting, canAwaitDrain)
 	d.JudgeLosses(deploy.FormerStopped, waiting)
 	d.Class = deploy.ClassOf(d.Differences)
@@ -140,7 +141,7 @@ func (d *Deploy) settleDifferences() {
 		return
 	}
 	places := d.PlacesToNote()
-	s := c.snapshotOf(deploy.TopicsOf(places), time.Time{})
+	s := c.snapshotOf(manifest.TopicsOf(places), time.Time{})
 	for _, p := range s.Waiting(places) {
 		d.NoteInFlight(p, s.Ends(p.Topic))
 	}
@@ -166,7 +167,7 @@ func (d *Deploy) Adopt(rebuilt deploy.Outcome) *Cluster {
 	if d.Rebuild != nil {
 		succession.Adopt(rebuilt)
 	}
-	deployment := d.Program.Deployment()
+	deployment := deploy.Deployment(d.Program)
 	d.next.plan = d.next.plan.WithChangedJoins(deployment.ChangedJoins)
 	next := d.next.View(d.next.limits) // the trackers must follow that plan
 	next.Manifest = d.Program
@@ -177,13 +178,13 @@ func (d *Deploy) Adopt(rebuilt deploy.Outcome) *Cluster {
 	return next
 }
 
-// assumeFeedFormats sets [deploy.ManifestTopic.Formats], because no feed runs here. It assumes that the previous program's feeds
+// assumeFeedFormats sets [manifest.Topic.Formats], because no feed runs here. It assumes that the previous program's feeds
 // have written to each topic that the app has read.
-func assumeFeedFormats(program, old *deploy.Manifest, commits deploy.Commits) {
+func assumeFeedFormats(program, old *manifest.Manifest, commits deploy.Commits) {
 	for _, was := range old.Topics {
-		i := slices.IndexFunc(program.Topics, func(t deploy.ManifestTopic) bool { return t.Topic == was.Topic && t.Role == was.Role })
+		i := slices.IndexFunc(program.Topics, func(t manifest.Topic) bool { return t.Topic == was.Topic && t.Role == was.Role })
 		if i >= 0 && program.Topics[i].Feed != "" && commits.HasRead(was.Topic) {
-			program.Topics[i].Formats = append(slices.Clone(was.Formats), deploy.FeedFormat{Types: was.Types})
+			program.Topics[i].Formats = append(slices.Clone(was.Formats), manifest.FeedFormat{Types: was.Types})
 		}
 	}
 }

@@ -46,7 +46,7 @@ func (d *Deploy) StartRebuild() (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Deployment = c.Manifest.Deployment()
+	c.Deployment = deploy.Deployment(c.Manifest)
 	d.Rebuild.Seeds.AddTo(c.Deployment)
 	c.Rebuild = &Rebuild{own: c, serving: d.serving, steering: cut.New(d.Running, d.Rebuild, p, c.limits.Idle)}
 	c.Rebuild.newEnds = plan.Offsets{}

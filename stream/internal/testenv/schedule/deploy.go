@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/cut"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/testenv/memcluster"
 )
 
@@ -193,7 +194,7 @@ func (w *World) isRebuildingFor(d *memcluster.Deploy) bool {
 // expired windows, and the other side of a join.
 func (w *World) forgetRows(d *plan.Deployment) {
 	for _, b := range d.Backfills {
-		joins := func(o deploy.ManifestOperator) bool { return b.Receivers[o.Name] && len(o.Inputs) > 1 }
+		joins := func(o manifest.Operator) bool { return b.Receivers[o.Name] && len(o.Inputs) > 1 }
 		forgotten := []string{strings.TrimPrefix(b.Corrects, "topic ")}
 		switch {
 		case b.Resend != nil, b.Collected != nil:

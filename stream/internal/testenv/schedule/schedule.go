@@ -27,7 +27,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/state"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -113,7 +113,7 @@ type Outcome struct {
 	// Stores holds the encoded rows of key-value tables, by store and key. It is filled in only if Options.Stores is set.
 	Stores map[string]map[string][]byte
 	// Deployed is the manifest after Options.Former was replaced, or nil.
-	Deployed *deploy.Manifest
+	Deployed *manifest.Manifest
 	// MissedLookups is set if a rebuild has read further in a looked-up table than the stuck program. The app counts those
 	// records as out of order, although they change no result.
 	MissedLookups bool

@@ -15,12 +15,12 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // Names returns the topics that a plan reads, writes or declares, except for those that the app creates for its sources.
 func Names(p *plan.Physical) []string {
-	return slices.DeleteFunc(deploy.ExternalTopics(p), func(topic string) bool { return p.FeedOf(topic) != nil })
+	return slices.DeleteFunc(manifest.ExternalTopics(p), func(topic string) bool { return p.FeedOf(topic) != nil })
 }
 
 // Topics finds and creates a plan's topics. Call rescue.CheckStart first, so that a lost events topic isn't replaced by an

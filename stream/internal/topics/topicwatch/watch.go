@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
@@ -243,7 +244,7 @@ func (w *Watcher) resize(before *assign.Layout, now map[string]int32) (bool, err
 	if store, topic, moved := before.Moved(w.cfg.Topics.Plan(), w.cfg.App, now); moved {
 		from, to := before.Partitions[topic], now[topic]
 		return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: tasks of store %q would get keys whose state is in other tasks: %s",
-			topic, from, to, topics.ErrPartitionsAdded, store, w.cfg.Topics.Manifest().MorePartitions(topic, from, to).Afterwards())
+			topic, from, to, topics.ErrPartitionsAdded, store, deploy.NewMorePartitions(w.cfg.Topics.Manifest(), topic, from, to).Afterwards())
 	}
 	for _, t := range w.cfg.Topics.Manifest().Repartitions {
 		if from, to := t.Partitions, now[t.Topic]; t.Role == "sink" && from != to {

@@ -1,4 +1,4 @@
-package deploy_test
+package manifest_test
 
 import (
 	"bytes"
@@ -10,7 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -27,6 +28,26 @@ type routeStats struct{ Requests int }
 
 func (s routeStats) add(request) routeStats { return routeStats{s.Requests + 1} }
 
+var (
+	in     = topology.NewTopic("in", serde.String, serde.String)
+	counts = topology.NewTopic("counts", serde.String, serde.Int64)
+)
+
+func planOf(t *testing.T, top *topology.Topology) *plan.Physical {
+	t.Helper()
+	built, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return plan.Open(built)
+}
+
+// manifestOf describes a topology that runs as the app "app".
+func manifestOf(t *testing.T, top *topology.Topology) *manifest.Manifest {
+	t.Helper()
+	return manifest.New(planOf(t, top), "app", nil)
+}
+
 // The manifest must stay the same, byte for byte. If it changed, existing apps would refuse to start.
 func TestManifest(t *testing.T) {
 	top := topology.New()
@@ -40,7 +61,7 @@ func TestManifest(t *testing.T) {
 	slow.GroupByKey().Count("slow-requests").To(counts)
 
 	partitions := map[string]int32{"http-requests": 4, "web-by-route-repartition": 4, "counts": 1}
-	encoded, err := deploy.NewManifest(planOf(t, top), "web", partitions).Encode()
+	encoded, err := manifest.New(planOf(t, top), "web", partitions).Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,14 +79,14 @@ func TestManifest(t *testing.T) {
 }
 
 func TestExpectationsAreNotInTheManifest(t *testing.T) {
-	manifest := func(ofInput, ofWindows []topology.Expectation) *deploy.Manifest {
+	describe := func(ofInput, ofWindows []topology.Expectation) *manifest.Manifest {
 		top := topology.New()
 		top.From(in).Expect(ofInput...).
 			GroupBy("by-value", topology.Identity).Window(topology.Tumbling(time.Minute)).Count("counts").Expect(ofWindows...)
 		return manifestOf(t, top)
 	}
-	with := manifest([]topology.Expectation{topology.RecordsEvery(time.Hour)}, []topology.Expectation{topology.LateAtMost(0)})
-	if !reflect.DeepEqual(with, manifest(nil, nil)) {
+	with := describe([]topology.Expectation{topology.RecordsEvery(time.Hour)}, []topology.Expectation{topology.LateAtMost(0)})
+	if !reflect.DeepEqual(with, describe(nil, nil)) {
 		t.Error("the expectations have changed the manifest")
 	}
 }
@@ -74,23 +95,23 @@ func TestExpectationsAreNotInTheManifest(t *testing.T) {
 func TestManifestWithDanglingReferencesIsMalformed(t *testing.T) {
 	top := topology.New()
 	top.From(in).GroupByKey().Count("counts").To(counts)
-	for name, edit := range map[string]func(*deploy.Manifest){
-		"an input":    func(m *deploy.Manifest) { m.Topics = slices.DeleteFunc(m.Topics, hasRole("source")) },
-		"an output":   func(m *deploy.Manifest) { m.Topics = slices.DeleteFunc(m.Topics, hasRole("sink")) },
-		"an operator": func(m *deploy.Manifest) { m.Operators[0].Inputs = []string{"unknown"} },
+	for name, edit := range map[string]func(*manifest.Manifest){
+		"an input":    func(m *manifest.Manifest) { m.Topics = slices.DeleteFunc(m.Topics, hasRole("source")) },
+		"an output":   func(m *manifest.Manifest) { m.Topics = slices.DeleteFunc(m.Topics, hasRole("sink")) },
+		"an operator": func(m *manifest.Manifest) { m.Operators[0].Inputs = []string{"unknown"} },
 	} {
 		m := manifestOf(t, top)
 		edit(m)
 		encoded, err := m.Encode()
 		if err == nil {
-			_, err = deploy.DecodeManifest(encoded)
+			_, err = manifest.Decode(encoded)
 		}
-		if !errors.Is(err, deploy.ErrMalformed) {
+		if !errors.Is(err, manifest.ErrMalformed) {
 			t.Errorf("without %s: %v", name, err)
 		}
 	}
 }
 
-func hasRole(role string) func(deploy.ManifestTopic) bool {
-	return func(t deploy.ManifestTopic) bool { return t.Role == role }
+func hasRole(role string) func(manifest.Topic) bool {
+	return func(t manifest.Topic) bool { return t.Role == role }
 }

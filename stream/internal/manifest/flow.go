@@ -1,10 +1,9 @@
-package deploy
+package manifest
 
 import (
 	"maps"
 	"slices"
 
-	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 )
 
@@ -17,37 +16,24 @@ type Flow map[string][]string
 func (d *Description) Flow() Flow {
 	flow := Flow{}
 	for _, t := range slices.Concat(d.Topics, d.Repartitions) {
-		if t.Role == "source" || find(d.Repartitions, t.Topic) != nil {
+		if t.Role == "source" || d.Repartition(t.Topic) != nil {
 			flow[t.Topic] = nil
 		}
 	}
-	users := func(o *ManifestOperator) []string { return namesOf(d.users(o.Name)) }
-	hasTopic := func(o *ManifestOperator) bool { return d.topicOf(*o) != "" }
+	users := func(o *Operator) []string { return NamesOf(d.Users(o.Name)) }
+	hasTopic := func(o *Operator) bool { return d.TopicOf(*o) != "" }
 	for _, source := range d.Operators {
-		from := d.topicOf(source)
+		from := d.TopicOf(source)
 		if _, isRead := flow[from]; !isRead || source.Role == prop.Sink {
 			continue
 		}
-		for _, o := range d.walkUntil(users(&source), users, hasTopic) {
-			if _, isRead := flow[d.topicOf(*o)]; isRead {
-				flow[from] = append(flow[from], d.topicOf(*o))
+		for _, o := range d.WalkUntil(users(&source), users, hasTopic) {
+			if _, isRead := flow[d.TopicOf(*o)]; isRead {
+				flow[from] = append(flow[from], d.TopicOf(*o))
 			}
 		}
 	}
 	return flow
-}
-
-// topicOf returns the full name of the topic that an operator reads or writes, or "".
-func (d *Description) topicOf(o ManifestOperator) string {
-	switch {
-	case o.Role == prop.Repartition:
-		return plan.RepartitionTopic(d.App, o.Topic)
-	case o.Role == prop.Sink && o.Calls == prop.ForEffects:
-		return plan.SinkTopic(d.App, o.Topic)
-	case o.Role == prop.Sink, o.Role == prop.Source:
-		return o.Topic
-	}
-	return ""
 }
 
 // Stages returns the topics on the paths from one topic to the topics in to, or to any topic if to is nil. Stage 0 is

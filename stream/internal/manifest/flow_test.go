@@ -1,18 +1,18 @@
-package deploy_test
+package manifest_test
 
 import (
 	"fmt"
 	"testing"
 
-	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 func TestStages(t *testing.T) {
-	branches := deploy.Flow{"in": {"a", "b"}, "a": {"b"}, "b": {"sink"}, "other": {"a"}, "sink": nil}
-	saga := deploy.Flow{"events": {"commands", "by-city"}, "commands": {"events"}, "by-city": nil}
-	loop := deploy.Flow{"in": {"a", "b"}, "a": {"b"}, "b": {"a"}}
+	branches := manifest.Flow{"in": {"a", "b"}, "a": {"b"}, "b": {"sink"}, "other": {"a"}, "sink": nil}
+	saga := manifest.Flow{"events": {"commands", "by-city"}, "commands": {"events"}, "by-city": nil}
+	loop := manifest.Flow{"in": {"a", "b"}, "a": {"b"}, "b": {"a"}}
 	for _, c := range []struct {
-		flow deploy.Flow
+		flow manifest.Flow
 		from string
 		to   []string
 		want string

@@ -1,4 +1,4 @@
-package deploy
+package manifest
 
 import "encoding/json"
 

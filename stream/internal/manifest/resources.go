@@ -1,4 +1,4 @@
-package deploy
+package manifest
 
 import (
 	"slices"
@@ -102,16 +102,9 @@ func VaultResources(topic string) []Resource {
 	return []Resource{{vaults, topic}, {vaults, entityinfo.Catalog.Of(entityinfo.VaultOwner(topic))}}
 }
 
-// PureOutputs returns the topics that the program writes but never reads.
-func (d *Description) PureOutputs() []string {
-	return topicsWhere(d.Topics, func(t ManifestTopic) bool {
-		return !t.HoldsDeadLetters() && d.Input(t.Topic) == nil && !slices.Contains(d.Globals, t.Topic)
-	})
-}
-
 // ExternalTopics returns the topics that must exist before a program starts, beginning with its inputs.
 func ExternalTopics(p *plan.Physical) (names []string) {
-	for _, r := range NewManifest(p, "", nil).Resources() {
+	for _, r := range New(p, "", nil).Resources() {
 		if r.IsExternal && !slices.Contains(names, r.Name) {
 			names = append(names, r.Name)
 		}
