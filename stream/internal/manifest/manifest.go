@@ -117,7 +117,10 @@ func (m *Manifest) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, (*withoutMethods)(m)); err != nil {
 		return err
 	}
-	if err := cmp.Or(m.validate(), m.convertLedger(data)); err != nil {
+	if err := m.validate(); err != nil {
+		return err
+	}
+	if err := m.convertLedger(data); err != nil {
 		return err
 	}
 	draft{&m.Description}.linkOperators()
@@ -151,7 +154,10 @@ func (m *Manifest) validate() error {
 	for _, e := range m.Entities {
 		names = append(names, e.Name)
 	}
-	return cmp.Or(plan.CheckNames(names...), m.checkReferences())
+	if err := plan.CheckNames(names...); err != nil {
+		return err
+	}
+	return m.checkReferences()
 }
 
 // checkReferences returns an error if an operator refers to a topic or to another operator that the description lacks.
