@@ -71,3 +71,37 @@ func TestImportsPointOneWay(t *testing.T) {
 		}
 	}
 }
+
+// The engine may know what an app is, from package manifest, but not how a deploy changes one.
+func TestEngineDoesNotImportTheDeployRules(t *testing.T) {
+	t.Chdir(repositoryRoot)
+	const rules = "stream/internal/lifecycle/deploy"
+	independent := packages{"stream/internal/engine/...", "stream/internal/manifest"}
+	independent.requireOnDisk(t, "independent")
+	packages{rules}.requireOnDisk(t, "rules")
+
+	importers := map[string][]string{}
+	for _, f := range sourceFiles(t) {
+		for _, p := range imports(f) {
+			if imported, ours := strings.CutPrefix(p, module+"/"); ours {
+				importers[imported] = append(importers[imported], f.pkg)
+			}
+		}
+	}
+	chains := map[string]string{rules: rules} // how each package comes to depend on the rules
+	for queue := []string{rules}; len(queue) > 0; queue = queue[1:] {
+		for _, importer := range importers[queue[0]] {
+			if chains[importer] != "" {
+				continue
+			}
+			chains[importer] = importer + " -> " + chains[queue[0]]
+			queue = append(queue, importer)
+			if independent.contains(importer) {
+				t.Errorf("%s: move what it needs to package manifest, or pass it in", chains[importer])
+			}
+		}
+	}
+	if chains["stream"] == "" {
+		t.Error("the check is broken: it hasn't found that package stream depends on the deploy rules")
+	}
+}
