@@ -21,6 +21,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the check for ignored errors compares with an earlier commit
       - uses: actions/setup-go@v5
         with:
           go-version-file: .go-version
