@@ -1,6 +1,6 @@
 // Package slow keeps "go test ./..." and CI quick. The environment variable LEAT_TEST_SLOW chooses how much is tested:
 //
-//	unset     the quick tests
+//	unset     the quick tests, with one end-to-end test for each feature
 //	1         all tests, as in .ci/run
 //	nightly   all tests, and all rounds of the expensive ones, as in .ci/proof
 //
@@ -29,6 +29,21 @@ func Test(t testing.TB) {
 	if !Enabled() {
 		t.Skip("this test is slow: set LEAT_TEST_SLOW=1 to run it")
 	}
+}
+
+// Extra skips a test in the quick suite only. Use it for a further end-to-end test of a feature that already has a quick one.
+//
+// Unlike with [Test], the test still runs if -run selects it, and in every run with the race detector.
+func Extra(t testing.TB) {
+	t.Helper()
+	if !Thorough() {
+		t.Skip("the quick suite has another test of this feature: set LEAT_TEST_SLOW=1 to run this one too")
+	}
+}
+
+// Thorough reports whether [Extra] tests run. Use it to add cases or rounds to a quick test.
+func Thorough() bool {
+	return Enabled() || detectsRaces || flag.Lookup("test.run").Value.String() != ""
 }
 
 // FullSize reports whether LEAT_TEST_FULL_SIZE is set. Use it in a test that has both an ordinary size and a size that
