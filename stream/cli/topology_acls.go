@@ -66,8 +66,6 @@ Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 	f.StringSliceVar(&g.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	f.StringSliceVar(&g.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
 	f.StringSliceVar(&g.vaults, "vault", nil, "`TOPIC` that the program passes to personal.OpenVault; may be repeated")
-	f.Bool("admin", false, "has no effect") // scripts for Leat 0.2 pass it
-	f.Lookup("admin").Hidden = true
 	return cmd
 }
 
