@@ -171,7 +171,10 @@ func (s *session) readToEnd(from []byte) (err error) {
 	if err := s.Read(s.reading, from, s); err != nil {
 		return err
 	}
-	if err := cmp.Or(s.caughtUpUntil(progress.FeedEnded), s.Commit()); err != nil {
+	if err := s.caughtUpUntil(progress.FeedEnded); err != nil {
+		return err
+	}
+	if err := s.Commit(); err != nil {
 		return err
 	}
 	s.setState(report.SourceEnded)
