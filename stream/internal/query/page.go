@@ -88,8 +88,7 @@ type Page struct {
 	Clock []byte `json:"clock,omitempty"`
 	// Retained is the retention cutoff of a store that holds time slices. See slicing.Store.Retained.
 	Retained int64 `json:"retained,omitempty"`
-	// Mark is zero if the answering process was built with Leat 0.2.
-	Mark Mark `json:"mark,omitzero"`
+	Mark     Mark  `json:"mark,omitzero"`
 }
 
 // local answers a request from a task of this process.

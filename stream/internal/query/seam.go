@@ -59,8 +59,6 @@ func (s *seam) read(ctx context.Context, q *Service, req Request) (Page, error) 
 	}
 	partition := req.Task.Partition
 	switch mark := page.Mark; {
-	case mark.Changelog.Topic == "":
-		return Page{}, fmt.Errorf("%w, which can't serve a watch", errOtherVersion)
 	case mark.Changelog.Topic != s.changelog.Topic, !mark.Changelog.ID.Matches(s.changelog.ID):
 		return Page{}, errReplaced
 	case mark.AtLeast < s.since[partition]:

@@ -93,8 +93,7 @@ func (w *writer) leave(ctx context.Context, delivered checkpoint.SinkPosition) (
 	return position, w.noteLocation(ctx, delivered.ID, retired+previous)
 }
 
-// noteLocation writes an ID's note. The checkpoint can't hold the location, because Leat 0.2 refuses unknown fields during a
-// rolling upgrade.
+// noteLocation writes an ID's note.
 func (w *writer) noteLocation(ctx context.Context, id, note string) error {
 	return plantopic.Write(ctx, w.cfg.Client, w.cfg.App, w.locationKey(id), []byte(note), w.cfg.Now())
 }
