@@ -242,8 +242,7 @@ func (c *coordinator) plan(status health.Backup) (members []*member) {
 	plans := map[int32]*prepareRequest{}
 	for _, b := range image.Brokers() {
 		if image.Alive(b.ID) {
-			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Witness: n.state.witness, Receipt: n.state.Receipt,
-				Status: status}
+			plans[b.ID] = &prepareRequest{Manifest: n.state.Number + 1, Receipt: n.state.Receipt, Status: status}
 			if order := n.orders[b.ID]; order != nil {
 				plans[b.ID].Ordered = order.ID
 			}
@@ -318,7 +317,7 @@ func (c *coordinator) nextHeader(cut time.Time) header {
 	// A sweep keeps the objects of the oldest complete manifest, and those from its floor on. So an idle cluster needs a new
 	// complete manifest too, or the records that it has deleted would stay in the bucket.
 	mayKeepGarbage := s.Number > s.Base || s.Floor <= s.Number
-	baseIsOld := mayKeepGarbage && h.Time-s.witness.Time > c.cfg.tidyInterval().Milliseconds()
+	baseIsOld := mayKeepGarbage && h.Time-s.baseTime > c.cfg.tidyInterval().Milliseconds()
 	if baseIsOld || h.Number-s.Base > c.cfg.Limits.Deltas || c.session.needsBase {
 		h.Base = h.Number
 	}

@@ -296,31 +296,3 @@ func TestATruncatedLogDoesNotFailTheUpload(t *testing.T) {
 		t.Errorf("the other partition has lost %v, %v", lost, err)
 	}
 }
-
-// Version 0.2 refuses a message with an unknown field, so a new field would stop the backup during a rolling upgrade.
-func TestPreviousVersionUnderstandsPrepare(t *testing.T) {
-	type previousRequest struct {
-		Round   uint64
-		Prepare struct {
-			Manifest, Witness, Receipt, Chains any
-			Status                             struct {
-				URL, Checked, Newest, Oldest, Due, Bytes, Obstacle any
-				MissingObjects                                     any `json:"missing_objects"`
-				ErasureDue                                         any `json:"erasure_due"`
-				KeepsErasedKeys                                    any `json:"keeps_erased_keys"`
-			}
-		}
-	}
-	askPrevious := func(_ int32, q *request) (response, error) {
-		message, err := encoding.Marshal(q)
-		return response{}, errors.Join(err, decoding.Unmarshal(message, &previousRequest{}))
-	}
-	now := time.Now()
-	status := health.Backup{URL: "s3://backups", Checked: now, Newest: now, Oldest: now, Due: now, Bytes: 1, Obstacle: "none",
-		MissingObjects: 1, ErasureDue: now, PurgedUpTo: now, KeepsErasedKeys: true}
-	m := &member{plan: &prepareRequest{Manifest: 2, Receipt: 1, Chains: []chainEnd{{}}, Status: status}}
-	(&cut{members: []*member{m}}).prepare(askPrevious, testConfig(t))
-	if m.failed() {
-		t.Error(m.err)
-	}
-}

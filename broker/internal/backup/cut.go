@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
@@ -83,11 +82,6 @@ func (k *cut) take(ask asker, cfg *Config) bool {
 func (k *cut) prepare(ask asker, cfg *Config) bool {
 	return k.forEach(cfg, func(m *member) (err error) {
 		m.prepared, err = ask(m.id, &request{Round: k.round, Prepare: m.plan})
-		if err != nil && strings.Contains(err.Error(), "unknown field") { // version 0.2 refuses what it doesn't know
-			plan := *m.plan
-			plan.Status.PurgedUpTo = time.Time{}
-			m.prepared, err = ask(m.id, &request{Round: k.round, Prepare: &plan})
-		}
 		return err
 	})
 }

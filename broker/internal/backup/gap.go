@@ -64,7 +64,7 @@ func (s Store) loadIntact(numbers []int64) (intact *state, gap *ObjectError, err
 func (s *state) across(gap *ObjectError, readable header, last int64) *state {
 	next := &state{header: readable, chains: map[partitionID]chain{}, gap: gap}
 	next.Number = last
-	next.witness = witness{Number: readable.Number, Time: readable.Time}
+	next.baseTime = readable.Time
 	if s.Number < readable.Oldest { // s has expired
 		return next
 	}

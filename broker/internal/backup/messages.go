@@ -19,15 +19,13 @@ type request struct {
 	Release *struct{}       `cbor:",omitempty"`
 	// Upload starts the upload, and waits a moment for its report. It is repeated until there is a report.
 	Upload *struct{} `cbor:",omitempty"`
-	// Rewrite starts background work, and stops any earlier one. Version 0.2 refuses it, which doesn't disturb the rounds.
+	// Rewrite starts background work, and stops any earlier one.
 	Rewrite *rewriteOrder `cbor:",omitempty"`
 }
 
 type prepareRequest struct {
 	// Manifest is the number of the manifest that this round will publish.
 	Manifest int64
-	// Witness is only for brokers of version 0.2, which upload nothing until they have found this manifest.
-	Witness witness
 	// Receipt is the one that the newest manifest lists.
 	Receipt uint64
 	// Chains lists the partitions that the broker leads and that are already in the backup.
@@ -35,11 +33,6 @@ type prepareRequest struct {
 	// Ordered is the ID of the [rewriteOrder] that the broker has accepted, or 0.
 	Ordered uint64 `cbor:",omitempty"`
 	Status  health.Backup
-}
-
-// witness identifies a manifest by its number and its time.
-type witness struct {
-	Number, Time int64
 }
 
 type chainEnd struct {

@@ -16,20 +16,20 @@ type state struct {
 	image  []byte
 	chains map[partitionID]chain
 	points []point // sorted by number
-	// witness is the complete manifest that the state builds on, or the last readable one in a gap.
-	witness witness
+	// baseTime is the time of the complete manifest that the state builds on, or of the last readable one in a gap.
+	baseTime int64
 	// gap is set if the state's own manifest can't be loaded, and says why. See gap.go.
 	gap *ObjectError
 }
 
 // with returns the state after the next manifest.
 func (s *state) with(m *manifest) (*state, error) {
-	next := &state{chains: map[partitionID]chain{}, points: m.Points, witness: witness{Number: m.Number, Time: m.Time}}
+	next := &state{chains: map[partitionID]chain{}, points: m.Points, baseTime: m.Time}
 	if m.Base != m.Number {
 		if m.Number != s.Number+1 || m.Base != s.Base {
 			return nil, fmt.Errorf("it doesn't follow manifest %d", s.Number)
 		}
-		next = &state{image: s.image, chains: maps.Clone(s.chains), points: s.points, witness: s.witness}
+		next = &state{image: s.image, chains: maps.Clone(s.chains), points: s.points, baseTime: s.baseTime}
 	}
 	next.header = m.header
 	if m.Image != nil {

@@ -80,7 +80,6 @@ type followerItem struct {
 	awaiting  bool                // omit the partition until the follower requests it again
 	told      int64               // the high watermark that the follower knows
 	start     int64               // the log start that the follower has confirmed
-	toldStart bool                // it has been sent a higher log start since its latest request; needed only for version 0.2
 	partition partition.Partition // the partition being watched, or nil
 	tail      uint64              // tail and high are the tokens to pass to Unwait
 	high      uint64
@@ -228,7 +227,6 @@ func (s *followerSession) update(body *kmsg.FetchRequest) {
 			item.fetch = fetchItem{fetchKey: key, offset: p.FetchOffset, maxBytes: p.PartitionMaxBytes,
 				currentLeaderEpoch: p.CurrentLeaderEpoch, lastFetchedEpoch: p.LastFetchedEpoch, follower: true}
 			item.start = p.LogStartOffset
-			item.toldStart = false
 			item.awaiting = false
 			item.told = -1 // the follower may have missed the last high watermark
 			item.mark(false)
@@ -263,7 +261,7 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 	s := f.session
 	var items []fetchItem
 	var quiet []*followerItem     // items with only a high watermark to report
-	var postponed []*followerItem // items to read again for the next response
+	var postponed []*followerItem // items whose records must wait for a later response
 	left := f.body.MaxBytes
 	first := true
 	for {
@@ -291,8 +289,7 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 		s.dirty = s.dirty[1:]
 		item.dirty = false
 		s.mu.Unlock()
-		justToldStart := item.toldStart && slices.Contains(postponed, item) // the error for version 0.2 belongs in the next response
-		if item.awaiting || justToldStart {
+		if item.awaiting {
 			continue
 		}
 		tell, withheld := item.look(left, first)
@@ -309,11 +306,7 @@ func (f *followerFetch) serve(wait bool, deadline time.Time) {
 			left -= min(size, left)
 			first = false
 		}
-		switch {
-		case item.awaiting:
-		case item.toldStart: // if the follower runs version 0.2, its next fetch won't name the partition; see look
-			postponed = append(postponed, item)
-		case !s.h.Config.RackAware:
+		if !item.awaiting && !item.hasNewStart() && !s.h.Config.RackAware {
 			quiet = append(quiet, item)
 		}
 		items = append(items, item.fetch)
@@ -365,17 +358,13 @@ func (i *followerItem) look(left int32, first bool) (tell, withheld bool) {
 		i.high = replica.Wait((*highWaiter)(i), r.Position, r.LeaderEpoch)
 		return i.look(left, first) // the log start may have moved before the waiters were registered
 	}
-	if i.toldStart {
-		// Version 0.2 stores a new log start without confirming it. An error makes it request the partition again.
-		r.Err = kerr.OffsetNotAvailable
-		i.awaiting = true
-		return true, false
-	}
-	i.toldStart = r.LogStart > max(i.start, 0)
-	news := i.toldStart || r.Incomplete || i.told != r.HighWatermark
+	news := i.hasNewStart() || r.Incomplete || i.told != r.HighWatermark
 	i.told = r.HighWatermark
 	return news, false
 }
+
+// hasNewStart reports whether the latest read has found a higher log start than the follower has confirmed.
+func (i *followerItem) hasNewStart() bool { return i.fetch.result.LogStart > max(i.start, 0) }
 
 // expire ends the wait at the deadline.
 func (f *followerFetch) expire() {

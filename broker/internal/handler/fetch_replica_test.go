@@ -136,16 +136,14 @@ func TestLargeBatchIsNotStarvedByBusyPartitions(t *testing.T) {
 	t.Error("the batch was left out of two responses")
 }
 
-// The follower behaves like version 0.2, which doesn't mention an idle partition again by itself.
-func TestIdleFollowerIsMadeToConfirmANewLogStart(t *testing.T) {
+func TestIdleFollowerLearnsOfANewLogStart(t *testing.T) {
 	b := startBroker(t, vfs.NewMem(), nil)
 	defer b.stop()
 	b.handler.InterNode = b.conn.Listener
 	b.create("orders", 1)
 	b.produce("orders", 1, 0, produced("old"))
 	var session, epoch int32
-	fetch := func(partitions ...wanted) *pendingCall {
-		r := fetchRequest(partitions...)
+	send := func(r *kmsg.FetchRequest) *pendingCall {
 		r.ReplicaState.ID = 2
 		r.ReplicaState.Epoch = 1
 		r.SessionID = session
@@ -157,15 +155,17 @@ func TestIdleFollowerIsMadeToConfirmANewLogStart(t *testing.T) {
 	answer := func(c *pendingCall) kmsg.FetchResponseTopicPartition {
 		return c.result().(*kmsg.FetchResponse).Topics[0].Partitions[0]
 	}
-	session = fetch(wanted{"orders", 0, 1}).result().(*kmsg.FetchResponse).SessionID
+	session = send(fetchRequest(wanted{"orders", 0, 1})).result().(*kmsg.FetchResponse).SessionID
 
-	waiting := fetch()
+	waiting := send(fetchRequest())
 	r, _ := b.manager.Replica(idOf("orders"), 0)
 	r.DeleteBefore(1, time.Now().Add(time.Minute), func(int64, *kerr.Error) {})
 	if got := answer(waiting); got.LogStartOffset != 1 || got.ErrorCode != 0 {
 		t.Errorf("the waiting fetch gets %+v, want the new start", got)
 	}
-	if got := answer(fetch()); got.ErrorCode != kerr.OffsetNotAvailable.Code {
-		t.Errorf("a fetch that doesn't confirm the start gets %+v, want an error", got)
+	confirming := fetchRequest(wanted{"orders", 0, 1})
+	confirming.Topics[0].Partitions[0].LogStartOffset = 1
+	if !send(confirming).pending() {
+		t.Error("a fetch that confirms the start doesn't wait for records")
 	}
 }

@@ -82,8 +82,7 @@ type LogStart struct {
 	Offset      int64
 }
 
-// These identify the tagged heartbeat fields that hold the lists. They are far above Kafka's own tags. The starts have
-// their own field, because version 0.2 rejects reports of any other size.
+// These identify the tagged heartbeat fields that hold the lists. They are far above Kafka's own tags.
 const (
 	logReportsTag = 10_000
 	logStartsTag  = 10_010
@@ -134,8 +133,8 @@ type reported struct {
 	told  int       // how often the broker has been told to move its start
 }
 
-// mostTold limits how often an election's winner is told to move its start. Version 0.2 never obeys, and a broker's
-// disk may fail, but neither should keep the partition offline.
+// mostTold limits how often an election's winner is told to move its start. A broker's disk may fail, and that
+// shouldn't keep the partition offline.
 const mostTold = 5
 
 // partitionOf returns the partition that r describes, or nil if the broker is not one of its replicas.

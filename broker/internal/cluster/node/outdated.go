@@ -44,7 +44,7 @@ func (b *AddressBook) Witness(other peer.Identity, lineage peer.Lineage) (outdat
 type voterClaim struct {
 	Replica quorum.Replica `json:"replica"`
 	End     int64          `json:"end"`
-	// DeniedIn is the generation of the node that denies the claim. Leat 0.2 doesn't set it.
+	// DeniedIn is the generation of the node that denies the claim. It is nil if that node has no metadata yet.
 	DeniedIn *metadata.Generation `json:"denied_in,omitempty"`
 }
 

@@ -14,7 +14,7 @@ func TestDeniedVoterLearnsOfARecovery(t *testing.T) {
 		deniedIn  *metadata.Generation
 		recovered bool
 	}{
-		"by Leat 0.2":            {nil, false},
+		"without metadata":       {nil, false},
 		"in the same generation": {&metadata.Generation{}, false},
 		"after a recovery":       {&metadata.Generation{FirstEpoch: 1000}, true},
 	} {

@@ -39,7 +39,7 @@ type Followed struct {
 	// or keeps records that this follower has deleted. Removals changes whenever compaction removes more.
 	Incomplete bool
 	Removals   int64
-	// Producers is the producer state at the start of an empty log, if the follower lacks it. Version 0.2 never sends it.
+	// Producers is the producer state at the start of an empty log, if the follower lacks it.
 	Producers []byte
 }
 

@@ -18,7 +18,7 @@ import (
 // deleted the records.
 //
 // A follower's start can be above the leader's. The previous leader may have failed in the middle of a deletion, or
-// the follower has run its own retention: on a full disk, in version 0.2, or as a deposed leader that was cut off. Its
+// the follower has run its own retention: on a full disk, or as a deposed leader that was cut off. Its
 // clock or its retention.ms may have been wrong, so the leader doesn't delete records because a follower has. It only
 // checks whether they have expired by its own retention. If they haven't, the follower lacks records. It leaves the ISR
 // as soon as the ISR can spare it, and copies the log again. It does that once per leader epoch (see recopy.go), so a

@@ -81,6 +81,22 @@ func TestFollowerStartsOverIfItsEpochWasDeleted(t *testing.T) {
 	}
 }
 
+func TestThrottleDoesNotWithholdTheProducersOfAnEmptyLog(t *testing.T) {
+	change := led("orders", 0, 1, 1, 1)
+	change.ISR = []int32{1}
+	r := leaderWithRecords(t, change)
+	if _, err := r.deleteAndWait(4); err != nil {
+		t.Fatal(err)
+	}
+	r.throttledLeader.Store(true)
+	r.manager.leading.set(1)
+	r.manager.leading.took(r.manager.clock.Now(), 1<<20)
+	fetch := partition.ReadRequest{Offset: 4, LogStart: partition.LacksProducers, CurrentLeaderEpoch: 1, LastFetchedEpoch: -1}
+	if got := r.ReadFollower(fetch, 2, 7); got.Err != nil || got.Producers == nil {
+		t.Errorf("the follower gets the producers %q, and the error %v", got.Producers, got.Err)
+	}
+}
+
 func TestFollowerReportsWhyItCannotCopy(t *testing.T) {
 	r := leaderWithRecords(t, led("orders", 0, 2, 1, 1))
 	r.Follow(r.FetchPoint(1), &Followed{Records: batchAt(3, 10, 1), DivergingEpoch: -1})

@@ -184,7 +184,9 @@ func (r *Replica) ReadFollower(q partition.ReadRequest, replica int32, brokerEpo
 	if result.Err == nil {
 		result.LogStart = r.log.DeletedBelow()
 	}
-	if result.Err != nil || (throttled && r.manager.leading.wait(at) > 0) {
+	// Only records are throttled. A follower that has them all won't fetch again, so it must get the producers now.
+	mustWait := throttled && q.Offset < result.End && r.manager.leading.wait(at) > 0
+	if result.Err != nil || mustWait {
 		return result
 	}
 	r.slice(&q, result.End, &result)

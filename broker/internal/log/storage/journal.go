@@ -101,7 +101,7 @@ const (
 	// files, so a quiet broker uses little space and has little to read after a crash.
 	journalGrowth = 16
 	// journaledBytes is the maximum size of a stored entry's records. It is part of the format: recovery treats a larger
-	// entry as damage, and so does version 0.2, to which a broker may be rolled back after a crash.
+	// entry as damage, and so does version 0.3, to which a broker may be rolled back after a crash.
 	journaledBytes = 64 << 10
 	// splitFactor is the multiple of Env.BulkBytes up to which a log's new records are split into several stored entries.
 	// Beyond that, writing them twice is slower than syncing their log. The resulting 128 KiB leave room for the five

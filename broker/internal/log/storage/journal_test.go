@@ -497,7 +497,7 @@ func TestBulkSkipsTheJournal(t *testing.T) {
 
 // TestJournalSplitsRecordsAtBatches commits more records than fit in a journal entry, and cuts the power.
 func TestJournalSplitsRecordsAtBatches(t *testing.T) {
-	// Version 0.2 treats a larger entry as damage, and a broker may be rolled back to it after a crash.
+	// Version 0.3 treats a larger entry as damage, and a broker may be rolled back to it after a crash.
 	const readableByPreviousVersion = 64 << 10
 	open := func(t *testing.T, d *Directory) *Log {
 		l, err := d.Log(LogID{Topic: "topic", TopicID: [16]byte{1}}, DefaultConfig()) // a new segment would sync the records
