@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/internal/access/login"
-	"github.com/leatlog/leat/broker/internal/cluster/datadir"
+	"github.com/leatlog/leat/broker/internal/cluster/olddir"
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/net/server"
@@ -48,7 +48,7 @@ func (b *Broker) start(ctx context.Context) error {
 
 func (b *Broker) openDirectory(context.Context) error {
 	// Opening the directory changes files, so their format must be checked first.
-	if _, err := datadir.ReadIdentity(b.disk, b.cfg.DataDir); err != nil {
+	if _, err := olddir.Convert(storage.Env{FS: b.disk, Now: time.Now, Logger: b.logger}, b.cfg.DataDir); err != nil {
 		return err
 	}
 	files := newFileBudget()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/cluster/datadir"
 	"github.com/leatlog/leat/broker/internal/cluster/node"
+	"github.com/leatlog/leat/broker/internal/cluster/olddir"
 	"github.com/leatlog/leat/broker/internal/cluster/recovery"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
@@ -54,7 +55,8 @@ func PlanQuorumRecovery(dataDirs ...string) (*QuorumRecovery, error) {
 
 func (r *QuorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 	disk := vfs.OS{}
-	if _, err := datadir.ReadIdentity(disk, dir); err != nil { // checks the format of the files
+	env := storage.Env{FS: disk, Now: time.Now, Logger: zerolog.Nop()}
+	if _, err := olddir.Convert(env, dir); err != nil {
 		return recovery.Survivor{}, err
 	}
 	// Locking creates a file, so don't lock a directory that no broker has used.
@@ -69,7 +71,7 @@ func (r *QuorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 		r.locks = append(r.locks, lock)
 	}
 	quorumDir := datadir.Quorum(dir)
-	survivor, err := recovery.Read(storage.Env{FS: disk, Now: time.Now, Logger: zerolog.Nop()}, quorumDir)
+	survivor, err := recovery.Read(env, quorumDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = fmt.Errorf("there is no metadata in %s: name the --data-dir of each surviving node, and leave out empty disks", quorumDir)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/broker/internal/cluster/datadir"
+	"github.com/leatlog/leat/broker/internal/cluster/olddir"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/security/printable"
@@ -40,17 +41,18 @@ func RepairLog(dir string, options RepairOptions, report io.Writer) error {
 		return err
 	}
 	root := filepath.Dir(dir)
-	if owner, err := datadir.ReadIdentity(vfs.OS{}, root); err != nil {
+	logger := zerolog.New(zerolog.ConsoleWriter{Out: report, NoColor: true, PartsExclude: []string{zerolog.TimestampFieldName}}).Level(zerolog.WarnLevel)
+	env := storage.Env{FS: vfs.OS{}, Now: time.Now, Logger: logger}
+	if owner, err := olddir.Convert(env, root); err != nil {
 		return err
 	} else if owner == (datadir.Identity{}) {
 		return fmt.Errorf("%s is not a partition of a topic: name a directory such as leat-data/orders-0. The metadata log cannot be repaired", dir)
 	}
-	logger := zerolog.New(zerolog.ConsoleWriter{Out: report, NoColor: true, PartsExclude: []string{zerolog.TimestampFieldName}}).Level(zerolog.WarnLevel)
 	var copies []string
 	for _, from := range options.From {
 		copies = append(copies, filepath.Clean(from))
 	}
-	r, err := storage.Repair(storage.Env{FS: vfs.OS{}, Now: time.Now, Logger: logger}, root, filepath.Base(dir),
+	r, err := storage.Repair(env, root, filepath.Base(dir),
 		storage.RepairOptions{Copies: copies, DryRun: options.DryRun, AcceptLoss: options.AcceptLoss})
 	switch {
 	case errors.Is(err, vfs.ErrLocked):

@@ -106,7 +106,7 @@ func (c *Controller) registerBroker(request *kmsg.BrokerRegistrationRequest, res
 	left := logsKept
 	switch {
 	case !known: // a new broker has no replicas to lose
-	case next.Directory != b.Directory:
+	case next.Directory != b.Directory && !b.Directory.IsZero(): // oldLowerVersion recorded no directory
 		left = logsLost
 	case request.PreviousBrokerEpoch < b.LogsEpoch || request.PreviousBrokerEpoch > b.Epoch || shutdownOf(request) == CrashWithoutSync:
 		left = logsDoubtful

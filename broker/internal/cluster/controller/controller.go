@@ -161,6 +161,7 @@ func (c *Controller) begin() {
 	}
 	changes = append(changes, c.minInSyncDefault()...)
 	changes = append(changes, c.repairInternalTopics()...)
+	changes = append(changes, c.convertOldVersion()...)
 	c.propose(changes)
 	c.propose(c.settle())
 }

@@ -21,8 +21,7 @@ const OutdatedSuffix = ".outdated"
 // IdentityFile names the node that a data directory belongs to, like Kafka's file of that name.
 const IdentityFile = "meta.properties"
 
-// dataFormat is the version of the data directory's file formats. A broker refuses to open a directory with a
-// different version.
+// dataFormat is the version of the data directory's file formats. Package olddir converts the directories that have none.
 const dataFormat = "1"
 
 // Identity is the parsed content of meta.properties.
@@ -34,9 +33,18 @@ type Identity struct {
 
 // ReadIdentity returns the node that a data directory belongs to, the zero value for a new one.
 func ReadIdentity(files vfs.FS, dir string) (Identity, error) {
-	if _, err := files.Stat(path.Join(dir, "backup.begin")); err == nil { // Leat 0.2 checks that the archive is complete, and removes this file
-		return Identity{}, fmt.Errorf("data directory %s is an extracted archive of Leat 0.1: restore it with Leat 0.2 first", dir)
-	}
+	return readIdentity(files, dir, dataFormat)
+}
+
+// ErrFormat means that a data directory doesn't have the expected format.
+var ErrFormat = errors.New("either Apache Kafka or another version of Leat wrote the directory")
+
+// ReadUnversioned is like [ReadIdentity], for a directory whose identity file names no format.
+func ReadUnversioned(files vfs.FS, dir string) (Identity, error) {
+	return readIdentity(files, dir, "")
+}
+
+func readIdentity(files vfs.FS, dir, format string) (Identity, error) {
 	content, err := vfs.ReadFile(files, path.Join(dir, IdentityFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return Identity{}, nil
@@ -44,7 +52,7 @@ func ReadIdentity(files vfs.FS, dir string) (Identity, error) {
 	if err != nil {
 		return Identity{}, fmt.Errorf("data directory %s: %w", dir, err)
 	}
-	owner, err := parseIdentity(string(content))
+	owner, err := parseIdentity(string(content), format)
 	if err != nil {
 		return Identity{}, fmt.Errorf("data directory %s: %s: %w", dir, IdentityFile, err)
 	}
@@ -57,16 +65,15 @@ func (i Identity) Write(files vfs.FS, dir string) error {
 	return vfs.ReplaceFile(files, dir, IdentityFile, []byte(content))
 }
 
-func parseIdentity(content string) (Identity, error) {
+func parseIdentity(content, wantedFormat string) (Identity, error) {
 	values := map[string]string{}
 	for line := range strings.Lines(content) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		values[name] = value
 	}
-	if format := values["leat.format"]; format != dataFormat {
-		return Identity{}, fmt.Errorf("leat.format is %.20q, but this program reads only %q. "+
-			"Apache Kafka or another version of Leat wrote the directory: start that program with it, or use an empty directory",
-			format, dataFormat)
+	if format := values["leat.format"]; format != wantedFormat {
+		return Identity{}, fmt.Errorf("leat.format is %.20q, but this program reads only %q, so %w: start that program with it, or use an empty directory",
+			format, dataFormat, ErrFormat)
 	}
 	id, err := strconv.ParseInt(values["node.id"], 10, 32)
 	if err != nil {

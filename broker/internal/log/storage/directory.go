@@ -116,7 +116,8 @@ func (d *Directory) open() error {
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	default:
-		if err := d.restore(); err != nil {
+		decode := func(files journalFiles) (journalContent, error) { return decodeJournal(files), nil }
+		if err := d.restore(decode); err != nil {
 			return err
 		}
 	}

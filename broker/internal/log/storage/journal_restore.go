@@ -28,7 +28,7 @@ const maxJournalBytes = 64 << 20
 //
 // A log that has an entry after the lost rounds needs no mark, because that entry shows how long the log was. If any
 // earlier records are missing, the log's own recovery will find the hole.
-func (d *Directory) restore() error {
+func (d *Directory) restore(decode func(journalFiles) (journalContent, error)) error {
 	if _, err := d.env.FS.Stat(path.Join(d.root, journalDoneName)); err == nil {
 		return d.removeJournal()
 	} else if !errors.Is(err, fs.ErrNotExist) {
@@ -42,8 +42,12 @@ func (d *Directory) restore() error {
 		}
 		files[n] = data
 	}
-	r := restoring{journalContent: decodeJournal(files), directory: d, disk: d.env.FS}
-	err := r.run(files)
+	content, err := decode(files)
+	if err != nil {
+		return err
+	}
+	r := restoring{journalContent: content, directory: d, disk: d.env.FS}
+	err = r.run(files)
 	if errors.Is(err, vfs.ErrNoSpace) {
 		return fmt.Errorf("%w: free some disk space and start again", err)
 	} else if err != nil {
