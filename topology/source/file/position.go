@@ -26,6 +26,8 @@ type position struct {
 	Pipe    pipePosition `cbor:"3,keyasint"`
 	Pattern string       `cbor:"4,keyasint"`
 	Copies  []stamp      `cbor:"7,keyasint,omitempty"`
+	// upgraded is set if the position was converted from Leat 0.1's format.
+	upgraded bool
 }
 
 // cursor says how far a file has been read. Rotation changes names and inodes, and both get reused, so a cursor recognizes
@@ -148,13 +150,12 @@ func decodePosition(data []byte) (p position, err error) {
 	if err != nil {
 		return p, err
 	}
-	switch err := mode.Unmarshal(data, &p); {
-	case err == nil && p.Version == positionVersion:
+	if err := mode.Unmarshal(data, &p); err == nil && p.Version == positionVersion {
 		return p, nil
-	case err == nil && p.Version == 1 && p.Pipe.Session != "":
-		return p, nil // Leat 0.2 rewrites a position in standard input only when a line arrives, and the fields are the same
-	case p.Version == 1:
-		return position{}, fmt.Errorf("%w: it was stored by Leat 0.1: run the app with Leat 0.2 first, until the source has caught up", source.ErrCannotResume)
+	}
+	var old positionV1
+	if err := mode.Unmarshal(data, &old); err == nil && old.Version == 1 {
+		return old.upgrade(), nil
 	}
 	return position{}, fmt.Errorf("%w: it was stored by another kind of source, or by a newer version of Leat", source.ErrCannotResume)
 }

@@ -48,6 +48,8 @@ type tracker struct {
 	findings map[stamp]*findings
 	// patternChanged is set while the cursors come from a run with a different pattern.
 	patternChanged bool
+	// upgraded is set while the cursors come from Leat 0.1.
+	upgraded bool
 	// unreadable is the last logged error about a directory.
 	unreadable string
 	// lossWarnings counts the events that have lost lines, or may have.
@@ -57,7 +59,7 @@ type tracker struct {
 func newTracker(o options, from position, host source.Host) *tracker {
 	t := &tracker{
 		options: o, log: host.Logger, table: host.Table, cursors: from.Files, copies: from.Copies,
-		patternChanged: from.Pattern != o.pattern,
+		patternChanged: from.Pattern != o.pattern, upgraded: from.upgraded,
 	}
 	for _, c := range t.cursors {
 		if c.Absence == excluded && t.coversCursor(c) {
@@ -100,6 +102,9 @@ func (t *tracker) scan() ([]*diskFile, error) {
 	fresh, copies := t.separateCopies(files, hasMoved)
 	noteRewritten(fresh, slices.Concat(missing, empty))
 	stillAbsent := match(absent, fresh, t.table)
+	if t.upgraded && t.follow && !t.table && !t.patternChanged {
+		t.skipHistory(fresh, files)
+	}
 	var shortened []*cursor
 	if !t.table {
 		missing, shortened = findRemains(missing, fresh, files)
@@ -302,6 +307,7 @@ func (f *diskFile) wasRefilled() bool {
 func (t *tracker) adopt(files []*diskFile, absent []*cursor) {
 	t.scanned = true
 	t.patternChanged = false
+	t.upgraded = false
 	t.cursors = nil
 	for _, f := range files {
 		c := f.cursor
