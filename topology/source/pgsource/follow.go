@@ -69,6 +69,9 @@ func (r *reader) newFollower(ctx context.Context) (*follower, error) {
 
 // follow emits the changes after the position. It only returns with an error.
 func (r *reader) follow(ctx context.Context) error {
+	if err := r.dropOwnSlot(ctx); err != nil {
+		return err
+	}
 	f, err := r.newFollower(ctx)
 	if err != nil {
 		return err

@@ -136,7 +136,7 @@ func (s *session) judgeHistory(ctx context.Context, positions []storedPosition) 
 		if errors.Is(reason, errRestored) {
 			verdict.witnesses = append(verdict.witnesses, p.member)
 		}
-		hasGap := !slot.has(p.LSN)
+		hasGap := !p.HasOwnSlot && !slot.has(p.LSN)
 		if reason != nil || p.member.mapping.isTable() || hasGap {
 			verdict.loss.Sources = append(verdict.loss.Sources, p.member.name)
 		}

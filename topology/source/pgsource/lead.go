@@ -73,7 +73,7 @@ func (s *session) startLead(ctx context.Context) error {
 	if isTaken {
 		l.stream, err = s.openCopy(ctx)
 	} else {
-		l.stream, err = s.openSlot(ctx)
+		l.stream, err = s.openSlot(ctx, s.db.names.slot, s.db.names.publications()...)
 	}
 	if err != nil {
 		return err

@@ -74,6 +74,9 @@ func (r *reader) awaitTurnToLoad(ctx context.Context) (*table, error) {
 	if r.badRow != nil && r.badRow.unchanged(ctx, r.pool) {
 		return nil, r.badRow
 	}
+	if err := r.dropOwnSlot(ctx); err != nil {
+		return nil, err
+	}
 	// The layout is read before the rows. If the table is altered in between, the follower will notice.
 	t, err := r.prepare(ctx)
 	if err != nil {

@@ -10,14 +10,7 @@ import (
 	"github.com/leatlog/leat/topology/source"
 )
 
-const (
-	positionVersion = 2
-	// version1Size is the size of the positions that Leat 0.1 stored.
-	version1Size = 113
-)
-
-var errOwnSlot = cannotResume("it still reads the replication slot that it had in Leat 0.1: " +
-	"run the app with Leat 0.2 first, until the source has caught up")
+const positionVersion = 2
 
 // position is stored as a version byte, followed by its fields in big-endian order. Its size is fixed, because the source
 // checkpoints after every transaction.
@@ -35,7 +28,7 @@ type position struct {
 	Last    transaction
 	Emitted uint64
 	Layout  layout
-	// HasOwnSlot is only set by Leat 0.2, while it moves a source from the slot that the source had in 0.1.
+	// HasOwnSlot is set until a source from Leat 0.1 has moved to the shared slot. See upgrade.go.
 	HasOwnSlot bool
 	// IsRestored is set once the server has shown that it was restored to an earlier state. That evidence would disappear
 	// when the server's WAL grows past the position.
@@ -79,16 +72,11 @@ func decodePosition(encoded []byte) (p position, err error) {
 	if len(encoded) == 0 {
 		return p, nil
 	}
-	if encoded[0] == 1 && len(encoded) == version1Size {
-		return p, errOwnSlot
-	}
+	encoded = upgradePosition(encoded)
 	if encoded[0] != positionVersion || len(encoded) != 1+binary.Size(p) {
 		return p, cannotResume("the position was stored by another kind of source, or by a newer version of Leat")
 	}
 	_, err = binary.Decode(encoded[1:], binary.BigEndian, &p)
-	if p.HasOwnSlot {
-		return position{}, errOwnSlot
-	}
 	return p, err
 }
 

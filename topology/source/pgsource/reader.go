@@ -72,10 +72,13 @@ func (db *database) read(ctx context.Context, m *member, from []byte, out output
 func (r *reader) run(ctx, forSnapshots context.Context) error {
 	err := r.checkHistory(ctx)
 	for err == nil {
-		if r.position.hasSnapshot() {
-			err = r.follow(ctx)
-		} else {
+		switch {
+		case !r.position.hasSnapshot():
 			err = r.load(ctx, forSnapshots)
+		case r.position.HasOwnSlot:
+			err = r.leaveOwnSlot(ctx)
+		default:
+			err = r.follow(ctx)
 		}
 		switch {
 		case errors.Is(err, errRestored):

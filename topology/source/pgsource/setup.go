@@ -9,12 +9,13 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// selectFixes returns a statement for each setting or privilege that is missing. $1 is the slot, $2 is the table, and $3 lists
-// the columns that the program reads. Amazon RDS grants replication through a role.
+// selectFixes returns a statement for each setting or privilege that is missing. $1 is the slot, $2 is the table, $3 lists
+// the columns that the program reads, and $4 is the number of slots that the app needs. Amazon RDS grants replication through
+// a role.
 const selectFixes = `SELECT fix FROM pg_roles, LATERAL (VALUES
 	(current_setting('wal_level') <> 'logical',
 		'ALTER SYSTEM SET wal_level = logical; -- then restart the server'),
-	(current_setting('max_replication_slots')::int < 2 + (SELECT count(*) FROM pg_replication_slots WHERE NOT starts_with(slot_name, $1)),
+	(current_setting('max_replication_slots')::int < $4 + (SELECT count(*) FROM pg_replication_slots WHERE NOT starts_with(slot_name, $1)),
 		format('ALTER SYSTEM SET max_replication_slots = %s; -- then restart the server', current_setting('max_replication_slots')::int + 10)),
 	(current_setting('max_wal_senders')::int < 2 + (SELECT count(*) FROM pg_replication_slots WHERE active AND NOT starts_with(slot_name, $1)),
 		format('ALTER SYSTEM SET max_wal_senders = %s; -- then restart the server', current_setting('max_wal_senders')::int + 10)),
@@ -33,7 +34,11 @@ func (r *reader) prepare(ctx context.Context) (*table, error) {
 	if err != nil {
 		return nil, err
 	}
-	rows, _ := r.pool.Query(ctx, selectFixes, r.db.names.slot, t.oid, t.columnNames()) // CollectRows returns the error
+	slots := 2
+	if r.position.HasOwnSlot { // it will be dropped before a temporary one is needed
+		slots = 1
+	}
+	rows, _ := r.pool.Query(ctx, selectFixes, r.db.names.slot, t.oid, t.columnNames(), slots) // CollectRows returns the error
 	fixes, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return nil, err

@@ -139,10 +139,10 @@ func (s *session) dropSlot(ctx context.Context, name string) error {
 	return nil
 }
 
-// openSlot starts to read the permanent slot. The caller must close the result.
-func (s *session) openSlot(ctx context.Context) (*replication, error) {
-	return s.openStream(ctx, s.db.names.slot, func(stream *replication) error {
-		if err := stream.begin(ctx, s.db.names.publications()); err != nil {
+// openSlot starts to read a permanent slot. The caller must close the result.
+func (s *session) openSlot(ctx context.Context, name string, publications ...string) (*replication, error) {
+	return s.openStream(ctx, name, func(stream *replication) error {
+		if err := stream.begin(ctx, publications); err != nil {
 			return err
 		}
 		// Only now that we hold the slot can nobody else move it.

@@ -2,20 +2,25 @@ package pgsource_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/jackc/pgx/v5"
 )
 
 // These are offsets in an encoded position, and the size of one from Leat 0.1.
 const (
-	systemAt     = 5
-	timelineAt   = 13
-	lsnAt        = 17
-	lastAt       = 25
-	version1Size = 113
+	systemAt      = 5
+	timelineAt    = 13
+	lsnAt         = 17
+	lastAt        = 25
+	layoutAt      = 49
+	publicationAt = 53
+	version1Size  = 113
 )
 
 func hash(parts ...string) uint64 { return xxhash.Sum64String(strings.Join(parts, "\x00") + "\x00") }
@@ -28,29 +33,56 @@ func (r *rig) createOwnSlot(source string) string {
 	return name
 }
 
-func TestUpgradeIsRefusedWhileASourceHasItsOwnSlot(t *testing.T) {
-	t.Parallel()
-	r := copied(t, ownServer(t, "--wal_level=logical")) // an unread slot would disturb other tests
-	version1 := bytes.Clone(r.earlier.Position[:version1Size])
-	version1[0] = 1
-	halfMoved := bytes.Clone(r.earlier.Position)
-	halfMoved[len(halfMoved)-2] = 1 // HasOwnSlot
+// downgrade makes a source that has copied its table look as if Leat 0.1 had done that.
+func (r *rig) downgrade() {
+	value := func(query string) string { return strings.Trim(r.db.Query(r.t, query), "[]") }
+	shared := value("SELECT slot_name" + r.db.slot())
+	r.db.Query(r.t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); DROP PUBLICATION %[1]s_tables, %[1]s_inserts", shared))
 	own := r.createOwnSlot("source")
-	selectSlot := "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = '" + own + "'"
-	before := r.db.Query(t, selectSlot)
-	for _, position := range [][]byte{version1, halfMoved} {
-		r.earlier.Position = position
-		r.expectCannotResume("with Leat 0.2 first")
-	}
-	r.db.Expect(t, selectSlot, before)
+	lsn, err := strconv.ParseUint(value("SELECT confirmed_flush_lsn - '0/0'"+r.db.slot()), 10, 64)
+	must(r.t, err)
+	publication := value("SELECT concat(p.xmin, ' ', r.oid) FROM pg_publication p JOIN pg_publication_rel r ON prpubid = p.oid WHERE pubname = '" + own + "'")
+
+	position := bytes.Clone(r.earlier.Position[:version1Size])
+	position[0] = 1
+	binary.BigEndian.PutUint64(position[lsnAt:], lsn)
+	clear(position[lastAt:layoutAt])
+	binary.BigEndian.PutUint64(position[publicationAt:], hash(publication))
+	r.earlier.Position = position
 }
 
-func TestUpgradeLeavesTheSlotOfARemovedSource(t *testing.T) {
+func TestUpgradeNeitherSkipsNorRepeatsAChange(t *testing.T) {
 	t.Parallel()
-	db := ownServer(t, "--wal_level=logical") // the test counts the server's slots
+	db := ownServer(t, "--wal_level=logical", "--synchronous_commit=on") // the open transaction would block other tests
 	r := copied(t, db)
+	r.downgrade()
 	abandoned := r.createOwnSlot("removed")
+	db.Query(t, `INSERT INTO items VALUES (3, 'c')`)
+	db.Query(t, `DELETE FROM items WHERE id = 3`)
+	// Another source has created the shared slot, and a transaction writes to this table before it is published.
+	db.Query(t, outbox)
+	readInserts[item](t, db, nil)
+	db.Query(t, `DROP TABLE outbox`)
+	open, err := pgx.Connect(t.Context(), db.URL)
+	must(t, err)
+	defer open.Close(t.Context())
+	_, err = open.Exec(t.Context(), `BEGIN; INSERT INTO items VALUES (4, 'd')`)
+	must(t, err)
+
 	r.start()
+	db.await(t, `SELECT count(*) > 0 FROM pg_stat_activity WHERE query ~ 'pg_snapshot_xmin|LOCK TABLE' AND query !~ 'pg_stat_activity'`)
+	_, err = open.Exec(t.Context(), `COMMIT`)
+	must(t, err)
+	r.awaitCopy()
+	db.Query(t, `INSERT INTO items VALUES (5, 'e')`)
+	var keys []int
+	for _, record := range r.awaitCopy().Records {
+		keys = append(keys, record.Key)
+	}
+	if fmt.Sprint(keys) != "[3 3 4 5]" {
+		t.Errorf("got the keys %v", keys)
+	}
+
 	warning := r.run.Await(func(s state) bool { return s.Warning != nil }).Warning
 	expectError(t, warning, abandoned+" retains")
 	_, remedy, _ := strings.Cut(warning.Error(), " run ")

@@ -100,20 +100,12 @@ func (db *database) assess(slots []slotSize) error {
 	return errors.Join(warnings...)
 }
 
-// isAbandoned reports whether a slot belonged to a source that was removed before the upgrade from Leat 0.1. Leat 0.2
-// never drops such a slot, which can fill the server's disk.
+// isAbandoned reports whether a slot belonged to a source that was removed before the upgrade from Leat 0.1. Nothing
+// drops such a slot, which can fill the server's disk.
 func (db *database) isAbandoned(slot string) bool {
 	isOwner := func(m *member) bool { return db.names.ownSlot(m.name) == slot }
 	return !strings.HasPrefix(slot, db.names.slot) && !slices.ContainsFunc(db.allMembers(), isOwner)
 }
-
-// ownSlot returns the name of the slot and the publication that a source had in Leat 0.1.
-func (n names) ownSlot(source string) string {
-	return fmt.Sprintf("leat_%.48s_%08x", forSlotName(n.app+"_"+source), uint32(digest(n.database, n.app, source)))
-}
-
-// ownSlotPrefix begins each result of ownSlot.
-func (n names) ownSlotPrefix() string { return fmt.Sprintf("leat_%.48s", forSlotName(n.app+"_")) }
 
 func (db *database) setContested(isContested bool) {
 	db.mu.Lock()
