@@ -166,8 +166,13 @@ func (a *archive) Leave(ctx context.Context, location string, id sink.Partition,
 	}
 	former := &archive{location: location, format: a.format, store: store, finishers: a.finishers, partitions: map[sink.Partition]*partition{}}
 	ids, err := former.TopicIDs(ctx, id)
-	if err != nil || !slices.Contains(ids, id.TopicID) {
+	if err != nil {
 		return 0, err
+	}
+	if !slices.Contains(ids, id.TopicID) {
+		if isOld, err := hasOldPosition(store, id.String()); err != nil || !isOld {
+			return 0, err
+		}
 	}
 	p := former.partition(id)
 	last, err := p.call(ctx, func() error { return p.leave(ctx, atLeast) })

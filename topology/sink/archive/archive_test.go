@@ -302,23 +302,52 @@ func TestDamagedChunkIsAnError(t *testing.T) {
 	}
 }
 
-// testdata/v0.2.json has the files of a directory at each step while Leat 0.2 wrote the first three numbers to it.
-func TestDirectoryOfV02Continues(t *testing.T) {
-	text, err := os.ReadFile("testdata/v0.2.json")
+// oldDirectories returns a directory for each step in a file of testdata. The file lists a directory's files at each step while an
+// earlier release wrote the first three numbers to it.
+func oldDirectories(t *testing.T, release string) (dirs []string) {
+	text, err := os.ReadFile("testdata/" + release + ".json")
 	must(t, err)
 	var steps []map[string]string
 	must(t, json.Unmarshal(text, &steps))
-	for step, files := range steps {
+	for _, files := range steps {
 		dir := t.TempDir()
 		for name, content := range files {
 			name = filepath.Join(dir, name)
 			must(t, errors.Join(os.MkdirAll(filepath.Dir(name), 0o777), os.WriteFile(name, []byte(content), 0o666)))
 		}
-		must(t, process(t.Context(), newTarget(dir), 2))
-		if got := valuesIn(t, take(t, dir)); !slices.Equal(got, allNumbers) {
-			t.Errorf("step %d: the files have %v", step, got)
+		dirs = append(dirs, dir)
+	}
+	return dirs
+}
+
+func TestDirectoryOfAnEarlierReleaseContinues(t *testing.T) {
+	for _, release := range []string{"afc7905", "v0.2"} {
+		for step, dir := range oldDirectories(t, release) {
+			must(t, process(t.Context(), newTarget(dir), 2))
+			if got := valuesIn(t, take(t, dir)); !slices.Equal(got, allNumbers) {
+				t.Errorf("%s, step %d: the files have %v", release, step, got)
+			}
+			expectNoObjects(t, dir)
 		}
-		expectNoObjects(t, dir)
+	}
+}
+
+// The app reads a position with Leave before it calls any other method.
+func TestLeaveFindsAnOldPosition(t *testing.T) {
+	dir := oldDirectories(t, "afc7905")[0]
+	take(t, dir)
+	if got := leave(t, dir, math.MaxInt64); got != 1 {
+		t.Errorf("the position is %d, want 1", got)
+	}
+}
+
+func TestPublishedFilesCorrectAnOldPosition(t *testing.T) {
+	dir := oldDirectories(t, "afc7905")[2]
+	positions := filepath.Join(dir, oldPositions, first.String())
+	must(t, os.Rename(filepath.Join(positions, "3"), filepath.Join(positions, "1"))) // as if a power failure had undone two renames
+	must(t, process(t.Context(), newTarget(dir), 2))
+	if got := valuesIn(t, take(t, dir)); !slices.Equal(got, allNumbers) {
+		t.Errorf("the files have %v", got)
 	}
 }
 

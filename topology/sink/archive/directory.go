@@ -64,7 +64,7 @@ func (d directory) load(ctx context.Context, partition string) (checkpoint, erro
 	private := d.path(privateFolder, partition)
 	entries, err := os.ReadDir(private)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = d.createPartition(private); err == nil {
+		if err = d.createPartition(partition); err == nil {
 			entries, err = os.ReadDir(private)
 		}
 	}
@@ -87,16 +87,20 @@ func (d directory) load(ctx context.Context, partition string) (checkpoint, erro
 
 // createPartition atomically creates a partition's directory with its first checkpoint. This is safe against races,
 // because a rename can't replace a non-empty directory.
-func (d directory) createPartition(private string) error {
+func (d directory) createPartition(partition string) error {
+	position, err := d.oldPosition(partition)
+	if err != nil {
+		return err
+	}
 	fresh := d.path(privateFolder, rand.Text())
 	if err := os.MkdirAll(fresh, 0o777); err != nil {
 		return err
 	}
 	defer os.RemoveAll(fresh)
-	if err := errors.Join(os.WriteFile(filepath.Join(fresh, emptyAt(0).String()), nil, 0o666), durable.SyncDir(fresh)); err != nil {
+	if err := errors.Join(os.WriteFile(filepath.Join(fresh, emptyAt(position).String()), nil, 0o666), durable.SyncDir(fresh)); err != nil {
 		return err
 	}
-	if err := os.Rename(fresh, private); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := os.Rename(fresh, d.path(privateFolder, partition)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return errors.Join(durable.SyncDir(d.path(privateFolder)), durable.SyncDir(d.path()), durable.SyncDir(d.path("..")))
