@@ -160,6 +160,9 @@ func (t *target[K, V, R]) connect(ctx context.Context) (_ *pgxpool.Pool, err err
 		}
 	}
 	err = create(ctx, t.pool, t.table.positions, positionColumns)
+	if err == nil {
+		err = t.table.convertPositions(ctx, t.pool)
+	}
 	if err == nil && t.create {
 		err = create(ctx, t.pool, t.table.name.Sanitize(), t.table.definition())
 	}
