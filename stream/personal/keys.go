@@ -71,6 +71,9 @@ func newKeys() *keys {
 	}
 }
 
+// oldHeartbeat is the key of the heartbeats that release 5b39a483 wrote. Compaction keeps the last one forever.
+const oldHeartbeat = "heartbeat"
+
 var errForeign = errors.New("the record was not written by a vault: give the vault a topic of its own")
 
 // apply applies the next record of the topic.
@@ -89,7 +92,7 @@ func (k *keys) apply(r *plan.Record) error {
 		delete(k.leftovers, name)
 		return nil
 	}
-	if strings.HasPrefix(name, entityinfo.VaultHeartbeat) {
+	if strings.HasPrefix(name, entityinfo.VaultHeartbeat) || name == oldHeartbeat {
 		return nil
 	}
 	if strings.HasPrefix(name, entityinfo.VaultUnique) {
