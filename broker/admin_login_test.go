@@ -71,6 +71,7 @@ func TestControllerIsReadyWithCurrentPasswords(t *testing.T) {
 }
 
 func TestAdminPortReportsDroppedConnections(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	var logged atomic.Bool
 	config := testConfig()

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // TestDiskFull: a client is refused with the storage error while the disk is full,
@@ -56,6 +57,7 @@ func TestDiskFull(t *testing.T) {
 // waiting at two brokers. One of them was once told to go ahead, because the disk still had room for the short record that confirms an
 // answer. The next coordinator then repeated the abort, and the transaction was committed without that record.
 func TestCoordinatorsDiskFillsBetweenTwoTransactions(t *testing.T) {
+	slow.Extra(t)
 	const shortBatch = 100 // bytes: less than the state of a transaction
 	var (
 		filling atomic.Bool
@@ -151,6 +153,7 @@ func (d smallDisk) used(name string) (bytes int64) {
 // still read and commit. A lower retention helps long before the next regular check, although what it
 // keeps is larger than the free space.
 func TestFullDiskIsFreedByRetention(t *testing.T) {
+	slow.Extra(t)
 	for setting, value := range map[string]string{"retention.ms": "1", "retention.bytes": "3000000"} {
 		t.Run(setting, func(t *testing.T) {
 			t.Parallel()

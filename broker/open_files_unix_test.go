@@ -10,11 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // One partition has more segments than the process may have open files. The limit applies to the whole process, so this
 // test can't be parallel.
 func TestBrokerStaysWithinTheLimitOnOpenFiles(t *testing.T) {
+	slow.Extra(t)
 	const segments = 200
 	var original syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &original); err != nil {

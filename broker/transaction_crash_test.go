@@ -233,6 +233,7 @@ func fileBytes(t *testing.T, disk vfs.FS, name string) []byte {
 // The restarted broker must complete prepared transactions as decided, and accept the next producer. read_committed
 // consumers must see the outcomes that were reported to the client (invariants I1, I4 and I5).
 func TestTransactionsCrashedAtAnyOperation(t *testing.T) {
+	slow.Extra(t)
 	for name, opts := range map[string][]kgo.Opt{"V1": {kgo.MaxVersions(kversion.V3_9_0())}, "V2": nil} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

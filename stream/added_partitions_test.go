@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )
@@ -38,6 +39,7 @@ func TestWriterFollowsAddedPartitions(t *testing.T) {
 
 // Keys move between old and new partitions in both directions, so no order of reading the partitions is right for all of them.
 func TestTablesOfATopicWithAddedPartitions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	rows := textTopic(c.topic("rows", 3))

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )
@@ -99,6 +100,7 @@ func (g *growing) closed(second int) {
 }
 
 func TestAddedPartitionsHoldBackTheWatermark(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name            string
@@ -144,6 +146,7 @@ func TestAddedPartitionsHoldBackTheWatermark(t *testing.T) {
 }
 
 func TestRecordsOfAddedPartitionsForClosedWindows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	g := newGrowing(t, false)
 	g.watched = true

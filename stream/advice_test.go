@@ -344,6 +344,7 @@ func TestAdviceWorks(t *testing.T) {
 }
 
 func TestPermanentTypesSurviveResets(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	type before struct{ Item string }
 	type after struct{ Product string }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
@@ -95,6 +96,7 @@ func TestWordCountOverFourPartitions(t *testing.T) {
 
 // TestSmallestSettings runs an app with the smallest budget and without compression.
 func TestSmallestSettings(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 2), c.topic("counts", 2)
@@ -152,6 +154,7 @@ func TestTwoProcessesShareTasksAndOneLeaves(t *testing.T) {
 }
 
 func TestRestartGoesOnFromDisk(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 2), c.topic("counts", 2)
@@ -244,6 +247,7 @@ func TestWindowsCloseOnceOverRestarts(t *testing.T) {
 // A killed process loses nothing; with exactly-once nothing is counted twice
 // either.
 func TestKillKeepsTheGuarantee(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)

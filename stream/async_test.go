@@ -126,6 +126,7 @@ func TestAsyncCallsOutliveTheirProcess(t *testing.T) {
 }
 
 func TestTasksShareTheLimitOfAsyncCalls(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const limit, keys = 3, 20
 	c := newCluster(t)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -32,6 +33,7 @@ func row(key, value string, second int64) plan.Record {
 
 // One app goes through a canary, a rolling deploy that adds operators, a rollback, and the same deploy again.
 func TestAddOperatorsToARunningApp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	customers := c.topic("customers", 2)
@@ -96,6 +98,7 @@ func TestAddOperatorsToARunningApp(t *testing.T) {
 
 // A program that adds a field never shares tasks with one that would erase it. A rollback needs no declaration.
 func TestAddedFieldIsNeverErased(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 2), c.topic("out", 1)

@@ -55,6 +55,7 @@ func heapBytes() (live, allocated int64) {
 // A few kilobytes of batches contain many times the budget. The app must neither keep them all decompressed, nor decompress
 // them again for each time slice. The test measures the heap, so it is not parallel.
 func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
+	slow.Extra(t)
 	if testing.Short() {
 		t.Skip("with the race detector, measuring the heap takes longer than a transaction may")
 	}
@@ -121,6 +122,7 @@ func TestCompressedInputStaysWithinTheBudget(t *testing.T) {
 
 // Not even the last record of each task stays in memory. The test measures the heap, so it is not parallel.
 func TestIdleTasksKeepNoRecords(t *testing.T) {
+	slow.Extra(t)
 	const partitions, size = 8, 5 << 20
 	c := newCluster(t)
 	top := topology.New()

@@ -233,6 +233,7 @@ func TestOneProcessReadsTheOffsetsForAll(t *testing.T) {
 // Each task of a new app must rule out that its committed offsets were lost. The check covers all partitions, so the
 // tasks share it.
 func TestTasksOfANewAppShareTheirCheck(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const tasks = 256
 	v := newPageViews(t, tasks/2, false)

@@ -332,6 +332,7 @@ func (e fullEngine) Apply(b *state.Batch) error {
 // The disk fills up after a transaction commits, but before its writes reach the stores. The app restores the stores
 // from their changelogs and keeps counting.
 func TestFullDiskAfterTheEndOfATransaction(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	d := newDamaged(t)
 	disk := t.TempDir()
@@ -365,6 +366,7 @@ func (d *damaged) cut(topic string, before map[client.Partition]int64) {
 // If unread changelog records are deleted during a restore, the restore starts over with an empty store. Rows from
 // the first attempt must not survive.
 func TestChangelogIsCutDuringARestore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	d := newDamaged(t)
 	app, _ := d.over(d.disk(t.TempDir()), nil)

@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
 // If a deploy removes OnWindowClose, an open window that gets no further record must still reach the output.
 func TestDeployKeepsResultsOfOpenWindows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 1)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/report"
@@ -86,6 +87,7 @@ func (c *cluster) drain(p *topology.Plan) {
 }
 
 func TestDeployKeepsUnfinishedRecords(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
@@ -140,6 +142,7 @@ func TestDeployKeepsUnfinishedRecords(t *testing.T) {
 }
 
 func TestDeployFindsRecordsThatWaitForATime(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, other := c.topic("in", 1), c.topic("other", 1)

@@ -139,6 +139,7 @@ func TestDerivedStoresBeginTogether(t *testing.T) {
 
 // An output keeps its name, but is fed by a different table.
 func TestOutputGetsAnotherTable(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newCities(t)
 	s.produce(s.regions, row("ann", "west", 4))
@@ -168,6 +169,7 @@ func TestOutputGetsAnotherTable(t *testing.T) {
 }
 
 func TestOutputMovesToOtherTasksOnlyWithKafkasHash(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	producer := must(r.client.NewProducer(t.Context(), client.ProducerConfig{}))(t)
 	defer producer.Close()
@@ -209,6 +211,7 @@ func TestJoinInputAndOutputComeBack(t *testing.T) {
 // Redriven dead letters are still pending when a deploy removes the error policy, or adds a Repartition upstream of
 // the operator.
 func TestDeployKeepsRedrivenLetters(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, withState := range []bool{false, true} {
 		t.Run(fmt.Sprint("state ", withState), func(t *testing.T) {

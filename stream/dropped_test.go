@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -17,6 +18,7 @@ import (
 
 // A new operator runs beside one that has an open window, and then replaces it. Both emit only complete minutes.
 func TestReplaceOperatorWithOpenWindows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	a := &advised{cluster: newCluster(t)}
 	in := a.topic("in", 1)
@@ -76,6 +78,7 @@ func TestReplaceOperatorWithOpenWindows(t *testing.T) {
 
 // If the repartition came back with its unread record, the rebuilt count would include that record twice.
 func TestDroppedRepartitionComesBackWithoutItsRecords(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	a := &advised{cluster: newCluster(t)}
 	in := a.topic("in", 1)

@@ -111,6 +111,7 @@ func (f *failover) finish(apps ...*observed) {
 }
 
 func TestRestartReplacesTheFormerMember(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	f := newFailover(t)
 	kill := f.startVictim()
@@ -128,6 +129,7 @@ func TestRestartReplacesTheFormerMember(t *testing.T) {
 }
 
 func TestRestartWithAnotherTopology(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	out, dir := c.topic("counts", 1), t.TempDir()
@@ -143,6 +145,7 @@ func TestRestartWithAnotherTopology(t *testing.T) {
 }
 
 func TestPeerRemovesAKilledProcess(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	f := newFailover(t)
 	kill := f.startVictim()
@@ -160,6 +163,7 @@ func TestPeerRemovesAKilledProcess(t *testing.T) {
 
 // A process refuses connections in the middle of a commit, and continues the commit after its tasks have moved.
 func TestRemovedProcessWasAlive(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, step := range slow.Size([]string{"after offsets"}, []string{"before produce", "after produce", "after offsets"}) {
 		t.Run(step, func(t *testing.T) {

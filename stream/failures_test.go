@@ -54,6 +54,7 @@ func numbered(n int) []plan.Record {
 // The first three calls for a record fail. While the record waits for a retry, earlier records are committed and
 // other tasks keep running.
 func TestRetryHoldsUpNobodyElse(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, guarantee := range []stream.Guarantee{stream.ExactlyOnce, stream.AtLeastOnce} {
 		t.Run(guarantee.String(), func(t *testing.T) {
@@ -106,6 +107,7 @@ func testRetry(t *testing.T, guarantee stream.Guarantee) {
 // While one task restores its store, another task of the worker fails again and again. Each failure replaces the producer of
 // both tasks, and the first one must not write its results to a producer that is closed.
 func TestFailuresDuringARestore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	calls := c.topic("calls", 1)
@@ -352,6 +354,7 @@ func TestHealthShowsWhatWaits(t *testing.T) {
 // A topic's limits are tightened while the app runs. The cluster rejects whole batches, but the policy drops only the
 // offending records.
 func TestClusterRefusesARecord(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
@@ -406,6 +409,7 @@ func TestClusterRefusesARecord(t *testing.T) {
 // Records keep arriving while a function fails intermittently. Records fetched before a task rolled back must not be
 // processed twice.
 func TestRecordsThatComeDuringFailures(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
@@ -457,6 +461,7 @@ func TestRecordsThatComeDuringFailures(t *testing.T) {
 // One record's timestamp is too far in the future for the output topic. Later results for its key are still written,
 // with the current time.
 func TestResultsFromTheFutureAreWritten(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topicWith("in", 1, map[string]string{"message.timestamp.after.max.ms": strconv.Itoa(math.MaxInt64)})
@@ -521,6 +526,7 @@ func TestFunctionsThatFailInTurns(t *testing.T) {
 
 // An error often quotes the value: the dead letter still fits into its topic.
 func TestDeadLetterOfALongError(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, letters := c.topic("in", 1), c.topic("letters", 1)

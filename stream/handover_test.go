@@ -148,6 +148,7 @@ func TestOldVersionContinuesIfItsSuccessorDies(t *testing.T) {
 }
 
 func TestOldVersionContinuesAfterALateRefusal(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.in = r.topic("requests", 1)
 	answered, answer := context.WithCancel(t.Context())
@@ -181,6 +182,7 @@ func TestOldVersionContinuesAfterALateRefusal(t *testing.T) {
 }
 
 func TestProcessWithABrokenRebuildIsNotPrepared(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	t.Run("it panics", func(t *testing.T) {
 		breakRebuild(t, "rebuild is failing", func(context.Context) { panic("this version is broken") })
@@ -269,6 +271,7 @@ func TestCanaryLetsCrashedProcessesRestart(t *testing.T) {
 }
 
 func TestHandoverIsNotACrash(t *testing.T) {
+	slow.Extra(t)
 	r := &rollout{rebuilding: newRebuilding(t)}
 	old := r.startVersion(1)
 	r.flowUntilReady(old)
@@ -297,6 +300,7 @@ func TestHandoverBetweenStaticMembers(t *testing.T) {
 }
 
 func TestStartIsRefusedBesideAnEarlierRelease(t *testing.T) {
+	slow.Extra(t)
 	r := &rollout{rebuilding: newRebuilding(t)}
 	var hasJoined atomic.Bool
 	earlier := r.client.NewGroup(client.GroupConfig{

@@ -5,6 +5,7 @@ import (
 	"runtime/metrics"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -18,6 +19,7 @@ func readCollectorSettings() collectorSettings {
 
 // The test changes the process's settings, so it is not parallel.
 func TestOnlyTuneGCChangesTheCollector(t *testing.T) {
+	slow.Extra(t)
 	before := readCollectorSettings()
 	if before.limit != math.MaxInt64 {
 		t.Skip("GOMEMLIMIT is set")

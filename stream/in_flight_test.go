@@ -249,6 +249,7 @@ func countingBy[V any](a *stuckApp, wrap func(string) V, counting func()) *topol
 }
 
 func TestSupersededRecordsNeedNotBeReadable(t *testing.T) {
+	slow.Extra(t)
 	type (
 		former  struct{ Title string }
 		current struct{ Title int }
@@ -299,6 +300,7 @@ func TestRecordsInFlightDoNotWaitForUnreadInput(t *testing.T) {
 
 // The stuck task reads no more rates, but the orders keep flowing into its repartition topic, so the rebuild includes them.
 func TestRebuildLooksUpRowsThatAStuckVersionHasNotRead(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for name, isRolling := range map[string]bool{"rolling": true, "stopped": false} {
 		t.Run(name, func(t *testing.T) {

@@ -149,6 +149,7 @@ func TestStreamJoinOutlivesItsProcess(t *testing.T) {
 
 // A left join's index is retired while the join is an inner one, so it misses both the new records and the rescale.
 func TestWaitingRecordsOutliveOtherKindsAndRescales(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	orders := c.topic("orders", 1)

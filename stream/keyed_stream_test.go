@@ -68,6 +68,7 @@ func TestNewFieldOfAStreamIsFilled(t *testing.T) {
 }
 
 func TestRecreatedTopicOfAStreamIsFilled(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := planOf(t, func(from func(string) texts) {
 		from(r.in).To(topology.NewTopic(r.rows, serde.String, serde.String, topology.Compacted()))
@@ -125,6 +126,7 @@ func TestRowFromSeveralPartitionsNeedsARepartition(t *testing.T) {
 }
 
 func TestExpiredRecordIsNotReplacedWithoutConsent(t *testing.T) {
+	slow.Extra(t)
 	for name, between := range map[string]func(texts) texts{
 		"by its duplicate":           func(s texts) texts { return s.Distinct("once", time.Hour) },
 		"by another partition's row": func(s texts) texts { return s.SelectKey(topology.Identity).Repartition("by-row") },

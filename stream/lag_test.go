@@ -51,6 +51,7 @@ func TestLagOfAStuckApp(t *testing.T) {
 // With StartLatest an app begins where the topic ended at its first start. Partitions that are added
 // later are read from their start.
 func TestBeginsAt(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("lines", 2)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream"
@@ -81,6 +82,7 @@ func (e *observedEngine) Load(b *state.Batch) error {
 }
 
 func TestLargeStoresArePrefetchedAndCheckpointedWhileRestoring(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const keys = 2000
 	c := newCluster(t)
@@ -129,6 +131,7 @@ func TestLargeStoresArePrefetchedAndCheckpointedWhileRestoring(t *testing.T) {
 }
 
 func TestStreamJoinPrefetchesAllOfItsBuckets(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const keys, buckets = 2000, 4
 	c := newCluster(t)
@@ -167,6 +170,7 @@ func TestStreamJoinPrefetchesAllOfItsBuckets(t *testing.T) {
 }
 
 func TestInnerStreamJoinStartsWithoutReadingItsStore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const keys, recordBytes = 1000, 20_000
 	c := newCluster(t)
@@ -203,6 +207,7 @@ func TestInnerStreamJoinStartsWithoutReadingItsStore(t *testing.T) {
 }
 
 func TestStoresOfMovedTasksAreDeleted(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	job := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
@@ -237,6 +242,7 @@ type waitingStores struct {
 func (b waitingStores) ReadWait() time.Duration { return time.Since(b.since) }
 
 func TestSlowDiskReadsAreReported(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	job := counting{in: c.topic("words", 1), out: c.topic("out", 1)}

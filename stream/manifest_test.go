@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -164,6 +165,7 @@ func TestRenamedOperatorsKeepTheirState(t *testing.T) {
 
 // Without Formerly, a renamed operator whose input is gone starts only if there is no state to lose, or if the program gives it up.
 func TestRenamedOperatorWithoutFormerly(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	program := counting{in: c.topic("words", 2), out: c.topic("out", 2), store: "unused"}
@@ -202,6 +204,7 @@ func TestRenamedOperatorWithoutFormerly(t *testing.T) {
 
 // If a changed store can't be rebuilt, the start is refused until the user chooses a way out.
 func TestStartThatWouldMisreadState(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	first := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
@@ -261,6 +264,7 @@ func TestStartThatWouldMisreadState(t *testing.T) {
 // Processes with the same plan that start together write it, at most, once each, and every
 // start after that writes nothing.
 func TestStartsTogether(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	p := counting{in: c.topic("words", 2), out: c.topic("out", 2)}.plan(t)
@@ -345,6 +349,7 @@ func (m meddling) Now() time.Time {
 // When two programs start together, the first plan written to the topic wins. The other program must check itself
 // against that plan, even though its first read found none.
 func TestPlanThatWasFaster(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for name, compatible := range map[string]bool{"compatible": true, "incompatible": false} {
 		t.Run(name, func(t *testing.T) {
@@ -388,6 +393,7 @@ func TestPlanThatWasFaster(t *testing.T) {
 
 // The app must not guess at a manifest that is damaged or was written by a newer version of Leat.
 func TestManifestThatCannotBeRead(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	p := counting{in: c.topic("words", 2), out: c.topic("out", 2)}.plan(t)
@@ -437,6 +443,7 @@ func (s *syncBuffer) String() string {
 
 // The store "eu-counts" of the app "app" and the store "counts" of the app "app-eu" would have the same changelog.
 func TestAppsCannotShareAnInternalTopic(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for name, together := range map[string]bool{"one after the other": false, "together": true} {
 		t.Run(name, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -16,6 +17,7 @@ import (
 
 // From 16 tasks up, snapshots are incremental. This app has 16, and runs in one process and then in two.
 func TestOrderIsExactWithIncrementalSnapshots(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 8)

@@ -70,6 +70,7 @@ func awaitTasks(t *testing.T, app *running, n int) []string {
 
 // While other processes join and leave, the tasks that stay on a process are never closed.
 func TestRebalanceLeavesOtherTasksAlone(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
@@ -173,6 +174,7 @@ func (l *onLine) Write(line []byte) (int, error) {
 // A static member releases tasks, but dies before telling the group. If it restarts within its session timeout, it
 // receives the same assignment without a rebalance. The released tasks used to stay unowned until the next rebalance.
 func TestStaticMemberDiesAsItGivesUpTasks(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)

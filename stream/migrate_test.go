@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -28,6 +29,7 @@ func (c *cluster) startWaiting(p *topology.Plan) *running {
 
 // Programs from before and after a migration never have tasks together.
 func TestRollingMigration(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	before := counting{in: c.topic("words", 2), out: c.topic("out", 2)}
@@ -95,6 +97,7 @@ func moving[V any](t *testing.T, in string) *topology.Plan {
 
 // JSON isn't the default serde of an int64, so only MigrateFrom can read the record that waits for the sink.
 func TestSinkMigratesFromAnotherSerde(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	type payment struct{ Amount int64 }
 	c := newCluster(t)
@@ -127,6 +130,7 @@ func delivering[V any](t *testing.T, in string, target *sinktest.Target[string, 
 
 // A redrive converts the dead letter of a sink if it is from before a migration, and only then.
 func TestRedriveAfterAMigration(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
 	in, dead := c.topic("in", 1), c.topic("dead", 1)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 )
 
@@ -28,6 +29,7 @@ func (c laggingConn) Write(request []byte) (int, error) {
 
 // Brokers learn about a new topic at different times. That must not end the first start of an app.
 func TestAppStartsWhileABrokerDoesNotKnowItsTopics(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topicWith("lines", 1, nil), c.topicWith("counts", 1, nil)

@@ -127,6 +127,7 @@ func newOutageCluster(t *testing.T) (*brokertest.Broker, *cluster) {
 // All brokers are down for longer than a request is normally retried. Whichever request was interrupted, the app logs
 // the outage, waits, and resumes. Each record is counted exactly once.
 func TestAppOutlivesAnOutage(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	cases := []struct {
 		name    string
@@ -257,6 +258,7 @@ func TestAppStartsBeforeItsBroker(t *testing.T) {
 
 // A wrong address must be reported as an error, not treated as an outage.
 func TestStartFailsWhereNoBrokerIs(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	app, err := stream.New(wordCount(t, "in", "out"), stream.Config{AppID: "lost", Bootstrap: []string{"127.0.0.1:1"}, StartTimeout: 300 * time.Millisecond})
 	if err != nil {

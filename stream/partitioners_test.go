@@ -68,6 +68,7 @@ func customers(n int) []plan.Record {
 
 // A new app refuses to join topics whose keys show different partitioners. With the same one, the keys meet, whichever it is.
 func TestJoinOfOtherPartitionersDoesNotBegin(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	out := c.topic("out", 1)
@@ -103,6 +104,7 @@ func TestJoinOfOtherPartitionersDoesNotBegin(t *testing.T) {
 
 // The target of a foreign key is often too small to tell which partitioner has written it.
 func TestSmallTableOfAnotherPartitioner(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	orders := topology.NewTopic(c.topic("orders", 3), serde.String, serde.String)

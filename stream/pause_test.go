@@ -86,6 +86,7 @@ func TestMetricsOfTasksAndStores(t *testing.T) {
 }
 
 func TestRestoreIsReported(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("lines", 1)

@@ -131,6 +131,7 @@ func (p *positioned) expect(app *running, table *topology.Table[string, int64], 
 
 // Each kind of read follows its own write, so that no wait can profit from an earlier one.
 func TestReadYourWritesUnderLoadAndRebalances(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	p := newPositioned(t)
 	app := p.start(p.plan, nil)
@@ -199,6 +200,7 @@ func TestReadYourWritesUnderLoadAndRebalances(t *testing.T) {
 
 // The answer of a foreign-key join returns to the sub-topology that has read the record, and ordered operators hold records back.
 func TestAfterFollowsAForeignKeyJoin(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	p := newPositioned(t)
 	cities := topology.NewTopic(p.topic("cities", positionedPartitions), serde.String, serde.String)
@@ -289,6 +291,7 @@ func TestAfterIgnoresAnOwnerThatHasLostItsTask(t *testing.T) {
 }
 
 func TestPositionBehindOpenAndAbortedTransactions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	p := newPositioned(t)
 	app := p.start(p.plan, nil)
@@ -319,6 +322,7 @@ func TestPositionBehindOpenAndAbortedTransactions(t *testing.T) {
 }
 
 func TestInvalidPositions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	p := newPositioned(t)
 	w := p.waiter(nil)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/topology"
@@ -83,6 +84,7 @@ func TestSecuredQueryPort(t *testing.T) {
 }
 
 func TestQueryPortServesProfiles(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	app := c.start(newQueried(t, c.topic("lines", 1)).plan, func(cfg *stream.Config) { cfg.Query.Token = queryToken })
@@ -106,6 +108,7 @@ func TestQueryPortServesProfiles(t *testing.T) {
 }
 
 func TestQueryPortChecksHostAndOrigin(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	app := c.start(newQueried(t, c.topic("lines", 1)).plan, func(cfg *stream.Config) { cfg.Query.Token = queryToken })
@@ -127,6 +130,7 @@ func TestQueryPortChecksHostAndOrigin(t *testing.T) {
 }
 
 func TestUnsecuredQueryPortWithholdsRecordsOfSecuredCluster(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for name, address := range map[string]string{"default address": "", "chosen address": "127.0.0.1:0"} {
 		t.Run(name, func(t *testing.T) { testQueryPortWithholdsRecords(t, address) })
@@ -202,6 +206,7 @@ func newCertificate(t *testing.T) certs.Files {
 }
 
 func TestQueriesFindRestartedStaticMember(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("lines", 2)

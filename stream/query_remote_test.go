@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/report"
@@ -80,6 +81,7 @@ func TestQueriesOfTwoProcesses(t *testing.T) {
 
 // The endpoint routes ordinary HTTP requests to the owning process, and reports health.
 func TestQueryEndpoint(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("lines", 2)

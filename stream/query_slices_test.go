@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -16,6 +17,7 @@ import (
 
 // A store with slices answers as one with whole windows does, for open and closed windows, and with late records.
 func TestQueriesOfSlices(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	type entry = stream.Entry[topology.WindowedKey[string], int64]
 	c := newCluster(t)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -44,6 +45,7 @@ func portClient(t *testing.T, with status.Credentials) *status.Client {
 }
 
 func TestStatusWithoutConfiguration(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 2)
@@ -112,6 +114,7 @@ func TestStatusWithoutConfiguration(t *testing.T) {
 }
 
 func TestBrowseStores(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 3)

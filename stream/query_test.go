@@ -172,6 +172,7 @@ func TestQueriesOfOneProcess(t *testing.T) {
 }
 
 func TestQueryErrors(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("lines", 1)
@@ -210,6 +211,7 @@ func TestQueryErrors(t *testing.T) {
 
 // Queries keep working during processing, commits and task moves. Counts never decrease.
 func TestQueriesBesideProcessing(t *testing.T) {
+	slow.Extra(t)
 	// Not parallel: the busy readers would delay every request of the other tests by a time slice.
 	c := newCluster(t)
 	in := c.topic("lines", 2)

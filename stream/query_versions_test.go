@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
@@ -51,6 +52,7 @@ func span(v topology.VersionedValue[string]) string {
 
 // Either process can return past values and their validity periods, for both local and remote keys.
 func TestQueriesOfVersions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 4)

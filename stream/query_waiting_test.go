@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/topology"
@@ -36,6 +37,7 @@ func (c *cluster) afterAll(topic string) stream.QueryOption {
 }
 
 func TestRangeContinuesWhenItsTaskMoves(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("rows", 2)
@@ -65,6 +67,7 @@ func TestRangeContinuesWhenItsTaskMoves(t *testing.T) {
 }
 
 func TestQueriesThroughoutACutover(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	other := r.topic("other", 1)
 	start := func(version int) (app *running, expect func(kept, rebuilt string)) {
@@ -103,6 +106,7 @@ func TestQueriesThroughoutACutover(t *testing.T) {
 }
 
 func TestQueriesDoNotWaitForAMisconfiguredPort(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	withTLS := func() stream.QueryPort {
 		files := newCertificate(t)

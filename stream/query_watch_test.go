@@ -206,6 +206,7 @@ func TestWatchFollowsATable(t *testing.T) {
 
 // A watcher that joins between a commit and its arrival in the store has missed the changelog record, so it must wait for the store.
 func TestWatchWaitsForTheStore(t *testing.T) {
+	slow.Extra(t)
 	w := newWatchedTable(t, 1)
 	view := w.app.Table(w.table)
 	w.produce(w.in, row("a", "old", 1))
@@ -258,6 +259,7 @@ func (c withholdingConn) Read(b []byte) (int, error) {
 
 // If a watcher's rows are ahead of the changelog reader, the next changes could be older than those rows. So it must wait for the reader.
 func TestWatchWaitsForTheChangelog(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 1)
@@ -291,6 +293,7 @@ func TestWatchWaitsForTheChangelog(t *testing.T) {
 }
 
 func TestWatchResetsForASlowReader(t *testing.T) {
+	slow.Extra(t)
 	w := newWatchedTable(t, 1)
 	view := w.app.Table(w.table)
 	held, release := context.WithCancel(t.Context())
@@ -330,6 +333,7 @@ func TestWatchResetsForASlowReader(t *testing.T) {
 
 // Only a row's last change waits for a reader, so a few busy rows never cause a reset.
 func TestWatchKeepsOnlyTheLastChange(t *testing.T) {
+	slow.Extra(t)
 	w := newWatchedTable(t, 1)
 	view := w.app.Table(w.table)
 	next, stop := iter.Pull2(view.WatchAll(t.Context()))
@@ -352,6 +356,7 @@ func TestWatchKeepsOnlyTheLastChange(t *testing.T) {
 }
 
 func TestWatchFollowsWindows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 2)
@@ -464,6 +469,7 @@ func startSumming(c *cluster, in string, version int, rescale int32) summing {
 
 // The old filter would take the rebuilt total of 2 for two records, and show a row that neither version has.
 func TestSupersededProcessDoesNotFilterRebuiltRows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 1)
@@ -496,6 +502,7 @@ func TestSupersededProcessDoesNotFilterRebuiltRows(t *testing.T) {
 }
 
 func TestQueriesContinueThroughALiveRescale(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 1)

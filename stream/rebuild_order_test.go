@@ -78,6 +78,7 @@ func TestBacklogOfAStoppedVersionIsRefused(t *testing.T) {
 
 // A kill under live input leaves the same offsets: one task has committed a recent record, and another hasn't.
 func TestRecentRecordsAreNoBacklog(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("0", "5", time.Now().Unix()))
 	r.run(r.copying(func(string) {}))

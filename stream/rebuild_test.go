@@ -102,6 +102,7 @@ func (r *rebuilding) awaitReady(app *running) {
 }
 
 func TestRebuildWritesOnlyDifferences(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("same", "a", 1), row("changed", "a", 2), row("changed", "x", 3), row("removed", "x", 4), row("added", "y", 5))
 	r.run(r.concatenating(1, "y"))
@@ -133,6 +134,7 @@ func TestRebuildWritesOnlyDifferences(t *testing.T) {
 
 // The keys move to other partitions, and the aggregate depends on the order of its records.
 func TestRollingRebuildUnderLoad(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	var peeked atomic.Int64
 	program := func(version int) *topology.Plan {
@@ -172,6 +174,7 @@ func TestRollingRebuildUnderLoad(t *testing.T) {
 }
 
 func TestRebuildResumesAndLeavesTheServingVersionAlone(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	var peeked, firstRebuilt atomic.Int64
 	blocked := make(chan struct{})
@@ -222,6 +225,7 @@ func TestRebuildResumesAndLeavesTheServingVersionAlone(t *testing.T) {
 }
 
 func TestCorrectionsSurviveAKill(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	const keys = 1000 // more than one chunk of a scan
 	var want []string
@@ -256,6 +260,7 @@ func TestCorrectionsSurviveAKill(t *testing.T) {
 }
 
 func TestVersionBeforeAnOutputWritesAllRows(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(version int, f func(string) string) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -282,6 +287,7 @@ func lookingUp[Customer any](r *rebuilding, customers, table string, options ...
 }
 
 func TestTableOfATopicIsRebuiltWithoutAVersion(t *testing.T) {
+	slow.Extra(t)
 	type before struct{ Name string }
 	type after struct{ Name, City string }
 	for _, table := range []string{"customers", "renamed"} {
@@ -299,6 +305,7 @@ func TestTableOfATopicIsRebuiltWithoutAVersion(t *testing.T) {
 }
 
 func TestWaysOutIfTheInputIsIncomplete(t *testing.T) {
+	slow.Extra(t)
 	for advice, test := range map[string]struct {
 		version topology.VersionOption
 		want    string
@@ -345,6 +352,7 @@ func TestRenamedTableCorrectsItsOutput(t *testing.T) {
 }
 
 func TestFilterBeforeAnOutputDeletesRows(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("same", "a", 1), row("removed", "x", 2))
 	r.run(planOf(t, func(from func(string) texts) { from(r.in).ToTable("table").To(textTopic(r.rows)) }))
@@ -356,6 +364,7 @@ func TestFilterBeforeAnOutputDeletesRows(t *testing.T) {
 }
 
 func TestFirstStoreOfAnAppIncludesThePast(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("k", "a", 1), row("k", "b", 2))
 	r.run(planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.events)) }))
@@ -408,6 +417,7 @@ func TestRebuildIfTheInputsDoNotExplainAStore(t *testing.T) {
 }
 
 func TestRebuildFailsBeforeItIsReadyIfInputExpires(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	reached, expired := make(chan struct{}), make(chan struct{})
 	wait := sync.OnceFunc(func() { close(reached); <-expired })
@@ -455,6 +465,7 @@ func TestNewStoreIncludesThePast(t *testing.T) {
 }
 
 func TestNextRebuildRemovesAnAbandonedOne(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("k", "a", 1))
 	old := r.start(r.concatenating(1, "x"), nil)
@@ -468,6 +479,7 @@ func TestNextRebuildRemovesAnAbandonedOne(t *testing.T) {
 }
 
 func TestResetOfARebuildAbandonsIt(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("k", "a", 1))
 	r.start(r.concatenating(1, "x"), nil)
@@ -491,6 +503,7 @@ func TestResetOfARebuildAbandonsIt(t *testing.T) {
 }
 
 func TestMigrationFillsInAFieldIfATableCannotBeRebuilt(t *testing.T) {
+	slow.Extra(t)
 	type before struct{ Name string }
 	type after struct{ Name, City string }
 	r := newRebuilding(t)
@@ -510,6 +523,7 @@ func TestMigrationFillsInAFieldIfATableCannotBeRebuilt(t *testing.T) {
 }
 
 func TestFunctionMovesAcrossATable(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	exclaim := func(v string) string { return v + "!" }
 	r.produce(r.in, row("k", "a", 1))
@@ -521,6 +535,7 @@ func TestFunctionMovesAcrossATable(t *testing.T) {
 }
 
 func TestCorrectionsPassSuppress(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(version int, f func(string) string) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -537,6 +552,7 @@ func TestCorrectionsPassSuppress(t *testing.T) {
 }
 
 func TestRebuildReplacesAStuckRepartition(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(grouping string, f func(all, next string) string) *topology.Plan {
 		top := topology.New()
@@ -555,6 +571,7 @@ func TestRebuildReplacesAStuckRepartition(t *testing.T) {
 }
 
 func TestReAddedStoreDoesNotEmptyItsOutput(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("0", "a", 1), row("0", "b", 2))
 	r.run(r.concatenating(1, "x"))
@@ -573,6 +590,7 @@ func TestReAddedStoreDoesNotEmptyItsOutput(t *testing.T) {
 }
 
 func TestAggregateOfAKeptTableIsNotRebuiltFromAPart(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(version topology.VersionOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -589,6 +607,7 @@ func TestAggregateOfAKeptTableIsNotRebuiltFromAPart(t *testing.T) {
 }
 
 func TestLostPlanDoesNotReviveAReplacedStore(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("k", "a", 1), row("k", "x", 2))
 	r.run(r.concatenating(1, "y"))
@@ -606,6 +625,7 @@ func TestLostPlanDoesNotReviveAReplacedStore(t *testing.T) {
 
 // The store's tasks read only a new repartition topic, so they have no checkpoint when the process is killed.
 func TestNewOutputOfARebuiltStoreSurvivesAKill(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.produce(r.in, row("k", "a", 1))
 	r.run(planOf(t, func(from func(string) texts) { from(r.in).To(textTopic(r.events)) }))

@@ -70,6 +70,7 @@ func (r *rebuilding) summing(windows topology.Windows, weight int64, version top
 var hourly = topology.Tumbling(time.Hour)
 
 func TestCountBecomesAggregateInAnOpenWindow(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.eachMinute(0, 100)
 	r.run(planOf(t, func(from func(string) texts) {
@@ -84,6 +85,7 @@ func TestCountBecomesAggregateInAnOpenWindow(t *testing.T) {
 }
 
 func TestNewWindowsContinueAfterTheLastClosedOne(t *testing.T) {
+	slow.Extra(t)
 	for name, test := range map[string]struct {
 		windows topology.Windows
 		want    string
@@ -107,6 +109,7 @@ func TestNewWindowsContinueAfterTheLastClosedOne(t *testing.T) {
 }
 
 func TestWindowsAreRebuiltFromWhatRetentionHasLeft(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.eachMinute(0, 250)
 	r.run(r.summing(hourly, 1, topology.Version(1)))
@@ -126,6 +129,7 @@ func TestWindowsAreRebuiltFromWhatRetentionHasLeft(t *testing.T) {
 }
 
 func TestOuterJoinIsWidened(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	payments := r.topic("payments", 2)
 	joining := func(within time.Duration) *topology.Plan {
@@ -158,6 +162,7 @@ func TestOuterJoinIsWidened(t *testing.T) {
 // A recently changed join is rebuilt along with the stores downstream. If the change stopped being recent during that rebuild,
 // the new process used to exit, because it seemed to need a different rebuild.
 func TestRebuildOutlastsTheChangeOfAJoin(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	orders, payments := r.topic("orders", 1), r.topic("payments", 1)
 	joining := func(within time.Duration, version int) *topology.Plan {
@@ -190,6 +195,7 @@ func TestRebuildOutlastsTheChangeOfAJoin(t *testing.T) {
 }
 
 func TestWindowedTableKeepsTheWindowsThatItsStoreHasExpired(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(size time.Duration, version int, skipped string) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -208,6 +214,7 @@ func TestWindowedTableKeepsTheWindowsThatItsStoreHasExpired(t *testing.T) {
 }
 
 func TestRollbackOfLongerWindowsRepeatsNoResult(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(size time.Duration) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -229,6 +236,7 @@ func TestRollbackOfLongerWindowsRepeatsNoResult(t *testing.T) {
 }
 
 func TestResizedFinalWindowsNeedKeysWithAnEnd(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(size time.Duration, topic string, keys topology.Serde[topology.WindowedKey[string]]) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -316,6 +324,7 @@ func TestRollingRebuildOfFinalWindows(t *testing.T) {
 }
 
 func TestNewOutputAsksForItsHistory(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(output string) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -338,6 +347,7 @@ func TestNewOutputAsksForItsHistory(t *testing.T) {
 
 // The previous program stops while some records wait in its sorter, and others with greater offsets are processed.
 func TestRebuildOfASortedInput(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(version int, f func(string) string) *topology.Plan {
 		top := topology.New()
@@ -359,6 +369,7 @@ func TestRebuildOfASortedInput(t *testing.T) {
 
 // The first app's hourly sums were twice too high, and the second app adds them up.
 func TestFixReachesADownstreamApp(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	runTotal := func(input string, version topology.VersionOption) {
 		total := planOf(t, func(from func(string) texts) {
@@ -383,6 +394,7 @@ func TestFixReachesADownstreamApp(t *testing.T) {
 }
 
 func TestLookupsInACompactedTableAreNotReplayed(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	customers := r.topicWith("customers", 2, map[string]string{"cleanup.policy": "compact"})
 	program := func(version topology.VersionOption) *topology.Plan {
@@ -402,6 +414,7 @@ func TestLookupsInACompactedTableAreNotReplayed(t *testing.T) {
 
 // Compaction has left only a row that is newer than the first orders. They must still find their customer.
 func TestFromRetainedJoinsAgainstCurrentRows(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	customers := r.topicWith("customers", 2, map[string]string{"cleanup.policy": "compact"})
 	program := func(version topology.VersionOption) *topology.Plan {
@@ -434,6 +447,7 @@ func (r *rebuilding) compactFirstRecord(p client.Partition) {
 
 // The table is joined again after a repartition, so the compiler copies it.
 func TestFromRetainedJoinsAgainstAllRowsOfAKeptTable(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	customers := r.topic("customers", 2)
 	program := func(version topology.VersionOption, options ...topology.TableOption) *topology.Plan {
@@ -461,6 +475,7 @@ func TestFromRetainedJoinsAgainstAllRowsOfAKeptTable(t *testing.T) {
 // Both sides of the join come from one table, so the compiler copies the right side. The rebuild computes both sides from the
 // retained input, as it would without that copy.
 func TestFromRetainedRebuildsAJoinWithACopiedTable(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(f func(string) string, version topology.VersionOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -559,6 +574,7 @@ func TestFromRetainedWithAnUnreadUpdate(t *testing.T) {
 }
 
 func TestWindowsStartOverWithANewInput(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.eachMinute(0, 130)
 	r.run(r.summing(hourly, 2, topology.Version(1)))
@@ -571,6 +587,7 @@ func TestWindowsStartOverWithANewInput(t *testing.T) {
 
 // The new key's partition has never had a record, so its task has only closed empty windows.
 func TestNewKeysDoNotRepeatClosedWindows(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(version int) *topology.Plan {
 		key := "k"
@@ -594,6 +611,7 @@ func TestNewKeysDoNotRepeatClosedWindows(t *testing.T) {
 }
 
 func TestOpenSessionsAreNotLost(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(skipped string, filterVersion, ownVersion int, output string) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -615,6 +633,7 @@ func TestOpenSessionsAreNotLost(t *testing.T) {
 }
 
 func TestLongerRetentionCorrectsPastWindows(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(f func(string) string, options ...topology.WindowOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -633,6 +652,7 @@ func TestLongerRetentionCorrectsPastWindows(t *testing.T) {
 }
 
 func TestTurningCompactionOffDoesNotRestoreHistory(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.in = r.topicWith("compacted", 2, map[string]string{"cleanup.policy": "compact"})
 	r.produce(r.in, row("k", "a", 1), row("k", "b", 2))

@@ -122,6 +122,7 @@ func TestWindowsWithUnreadableRecordsKeepTheirResults(t *testing.T) {
 }
 
 func TestStricterCheckCorrectsOldWindowsWithConsent(t *testing.T) {
+	slow.Extra(t)
 	r := newKeyedStream(t)
 	program := func(bad string, ofCheck, ofHours topology.VersionOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -162,6 +163,7 @@ func TestAddedFieldIsVerifiedBeforeTheProcessIsReady(t *testing.T) {
 }
 
 func TestRebuildBehindADistinctLeavesTheTotalAlone(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.in = r.topic("single", 1)
 	v := topology.Version
@@ -199,6 +201,7 @@ func (unavailable) Decode([]byte) (string, error) {
 }
 
 func TestRebuildLoadsARowThatIsReplacedMeanwhile(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.in = r.topic("single", 1)
 	customers := r.topicWith("customers", 1, map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "-1"})
@@ -229,6 +232,7 @@ func TestRebuildLoadsARowThatIsReplacedMeanwhile(t *testing.T) {
 }
 
 func TestWindowsAreCorrectedAlthoughTheirInputExpiresDuringTheRebuild(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	r.in = r.topic("single", 1)
 	program := func(version int) *topology.Plan {

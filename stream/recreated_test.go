@@ -52,6 +52,7 @@ func values(values ...string) (out []plan.Record) {
 // An offset of a deleted topic says nothing about the new one of that name: all of its records
 // are read, whether there are more or fewer of them than the old one had.
 func TestRecreatedInputIsReadFromItsBeginning(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, test := range []struct {
 		name    string
@@ -120,6 +121,7 @@ func TestRecreatedInputIsReadFromItsBeginning(t *testing.T) {
 
 // The input is recreated while records are being processed. No record in the new topic is lost or duplicated.
 func TestInputIsRecreatedUnderLoad(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, guarantee := range []stream.Guarantee{stream.AtLeastOnce, stream.ExactlyOnce} {
 		t.Run(guarantee.String(), func(t *testing.T) {
@@ -202,6 +204,7 @@ func TestRecreatedInputIsReported(t *testing.T) {
 // The offsets of an app are deleted with its only input. The first start after that notes the id of the new topic, but may end before it
 // commits, or another process may start before that. Neither means that offsets were forgotten.
 func TestRecreatedInputHasNoForgottenOffsets(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in := c.topic("in", 1)
@@ -234,6 +237,7 @@ func TestRecreatedInputHasNoForgottenOffsets(t *testing.T) {
 }
 
 func TestRecreatedInputDoesNotExcuseTheOffsetsOfAnother(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	kept := c.topic("kept", 1)
@@ -258,6 +262,7 @@ func TestRecreatedInputDoesNotExcuseTheOffsetsOfAnother(t *testing.T) {
 // State from a deleted changelog is discarded by both the owner and the standby. Only the new changelog's contents
 // count.
 func TestStateOfADeletedChangelogIsNotUsed(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 1), c.topic("counts", 1)
@@ -294,6 +299,7 @@ func TestStateOfADeletedChangelogIsNotUsed(t *testing.T) {
 // If a changelog is recreated while in use, its store immediately starts over from the new changelog, just as it
 // would after a restart.
 func TestChangelogIsRecreatedWhileTheAppRuns(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 1), c.topic("counts", 1)
@@ -330,6 +336,7 @@ func TestChangelogIsRecreatedWhileTheAppRuns(t *testing.T) {
 
 // A global table drops its old rows when its topic is recreated.
 func TestRecreatedGlobalTable(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
 	names := c.topic("names", 1)
@@ -371,6 +378,7 @@ func TestRecreatedGlobalTable(t *testing.T) {
 // A state directory from another app or cluster is treated as empty, because its stores belong to different
 // changelogs.
 func TestStateDirectoryOfAnother(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	first, second := newCluster(t), newCluster(t)
 	if first.addr == second.addr {
@@ -395,6 +403,7 @@ func TestStateDirectoryOfAnother(t *testing.T) {
 }
 
 func TestRecreatedTableOutputIsRefilled(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := planOf(t, func(from func(string) texts) { from(r.in).ToTable("latest").To(textTopic(r.rows)) })
 	r.produce(r.in, row("k", "a", 1))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -104,6 +105,7 @@ func TestRedriveOfCallsRetriesAndSinks(t *testing.T) {
 
 // Nobody would read the letters of an input that a deploy has removed.
 func TestRedriveToARemovedInput(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	former := c.topic("former", 1)

@@ -133,6 +133,7 @@ func TestSecondFailureKeepsTheFirstGeneration(t *testing.T) {
 }
 
 func TestRedriveAfterARebuildOfStreamOutputs(t *testing.T) {
+	slow.Extra(t)
 	r := newRedriving(t)
 	program := func(version int, bad string) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {

@@ -72,6 +72,7 @@ func (h *letterHistory) waiting() (values string) {
 
 // Whatever mix of retention, redrives and resets an app goes through, no failed record is lost or counted twice.
 func TestGeneratedHistoriesOfDeadLetters(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for seed := range slow.Rounds[uint64](2, 40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -52,6 +53,7 @@ func (s *seen) add(r plan.Record) {
 // A function fails on some records and is mended. After a redrive, each of them has come out
 // once, as if nothing had failed, and the other outputs have no record twice.
 func TestRedrive(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, repartition := range []bool{false, true} {
 		t.Run(fmt.Sprintf("repartition=%t", repartition), func(t *testing.T) { testRedrive(t, repartition) })
@@ -127,6 +129,7 @@ func testRedrive(t *testing.T, repartition bool) {
 
 // If a redrive fails on one dead letter, it redrives none, so that a retry causes no duplicates.
 func TestRedriveThatFails(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
 	in, dead := c.topic("orders", 1), c.topic("dead", 1)

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
@@ -19,6 +20,7 @@ import (
 // After a rescale, a new task reads the unread records of its keys from the old partition. A query with a position in that partition
 // must wait for the store of the new task, which gets its writes only after the offsets are committed.
 func TestQueryWaitsForInheritedRecords(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	must := func(err error) {
 		t.Helper()

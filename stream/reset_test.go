@@ -23,6 +23,7 @@ import (
 // After a reset, every process starts with empty state, even if it was offline and still has state on disk. If the
 // reset is interrupted at any step, repeating it is enough.
 func TestReset(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 1), c.topic("counts", 1)
@@ -149,6 +150,7 @@ func TestForgottenOffsetsEndTheApp(t *testing.T) {
 }
 
 func TestForgottenOffsetsEndAnAppWithoutState(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, guarantee := range []stream.Guarantee{stream.ExactlyOnce, stream.AtLeastOnce} {
 		c := newCluster(t)
@@ -194,6 +196,7 @@ func TestForgottenOffsetsEndAnAppWithoutState(t *testing.T) {
 // A reset deletes the plan and the waiting records, from which it has learned that an input must be read from its start. It is
 // repeated after each of its steps, also after the last one.
 func TestRepeatedResetStillReadsWhatFedTheState(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	counted := c.topic("counted", 1)

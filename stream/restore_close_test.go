@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/state/memory"
 	"github.com/leatlog/leat/stream"
@@ -32,6 +33,7 @@ func (e endlessEngine) FinishLoad(ctx context.Context) error {
 }
 
 func TestClosingATaskDoesNotWaitForTheEndOfItsRestore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	d := newDamaged(t)
 	app := d.start(d.plan, nil)

@@ -67,6 +67,7 @@ func (r *redriving) expectFinding(want string) {
 
 // Only the second version accepts x, only the first accepts y, and neither accepts z.
 func TestSkippedRecordsReturnWithTheNewerVersion(t *testing.T) {
+	slow.Extra(t)
 	rollbackShapes(t, func(r *redriving) {
 		r.run(r.migrating(2, "yz"))
 		r.produce(r.in, row("k", "x", 2), row("k", "y", 3), row("k", "z", 4))
@@ -110,6 +111,7 @@ func TestRollbackSkipsAMalformedRecord(t *testing.T) {
 
 // A bug makes the second version reject x, and both versions reject z. The fixed version must keep the rollback's x.
 func TestFixedVersionMigratesTheRowsOfTheRollback(t *testing.T) {
+	slow.Extra(t)
 	r := newRedriving(t)
 	r.produce(r.in, row("k", "a", 1))
 	r.run(r.migrating(1, "z"))

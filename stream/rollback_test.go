@@ -262,6 +262,7 @@ func TestRecoveredRecordsCountAsHistory(t *testing.T) {
 }
 
 func TestPlanSaysIfADeployCannotBeUndone(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(version topology.VersionOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -278,6 +279,7 @@ func TestPlanSaysIfADeployCannotBeUndone(t *testing.T) {
 
 // Only the Distinct's snapshot knows that "k" was seen, because retention deletes all records from before the deploy.
 func TestRollbackDropsDuplicatesOfDeletedRecords(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(version topology.VersionOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -297,6 +299,7 @@ func TestRollbackDropsDuplicatesOfDeletedRecords(t *testing.T) {
 }
 
 func TestRollbackRestoresAKeyedStreamAfterADistinct(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(version int) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
@@ -369,6 +372,7 @@ func TestDerivedTableChangesAfterACrash(t *testing.T) {
 }
 
 func TestPlanWarnsOfRollbacksBehindAKeptAggregation(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := func(version topology.VersionOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {

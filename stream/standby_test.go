@@ -140,6 +140,7 @@ func TestStandbysTakeOver(t *testing.T) {
 
 // A process that joins without local state first warms up a standby. Only then does the task move.
 func TestTasksMoveWhenTheirCopiesAreWarm(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 4), c.topic("counts", 4)
@@ -169,6 +170,7 @@ func TestTasksMoveWhenTheirCopiesAreWarm(t *testing.T) {
 
 // In-memory standbys work like on-disk standbys for as long as their process lives.
 func TestStandbysInMemory(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 2), c.topic("counts", 2)

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/topology"
@@ -36,6 +37,7 @@ func awaitSharing(t *testing.T, apps ...*running) {
 }
 
 func TestRollingDeployRemovesARepartition(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for name, stopFirst := range map[string]func(*running){
 		"together":            func(r *running) { r.stop() },
@@ -104,6 +106,7 @@ func testRemovalOfRepartition(t *testing.T, stopFirst func(*running)) {
 
 // One producer is an hour behind the other. A drain up to the latest event time would have to read its records for an hour.
 func TestDrainEndsAlthoughAProducerIsLate(t *testing.T) {
+	slow.Extra(t)
 	r := newRebuilding(t)
 	program := r.trailing(1)
 	r.produce(r.in, row("0", "punctual", minute(60)))

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -73,6 +74,7 @@ func TestReplayEqualsTheBatch(t *testing.T) {
 
 // A join waits for the open transaction of a producer, and its health shows that.
 func TestJoinWaitsForAnOpenTransaction(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	text := func(name string) topology.Topic[string, string] {
@@ -122,6 +124,7 @@ func TestJoinWaitsForAnOpenTransaction(t *testing.T) {
 // The first app has caught up with an hour, and its tasks have written their partitions one after the other. The second app still
 // counts each sale, without a grace. It does not need the idle time for that, because the first one goes on with live sales.
 func TestTimeCrossesApps(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	text := func(name string) topology.Topic[string, string] {

@@ -113,6 +113,7 @@ func TestSettingsOfInternalTopicsAreRepaired(t *testing.T) {
 // Windows that have expired in event time are deleted from the changelog. A process without local state restores all
 // remaining windows.
 func TestExpiredWindowsLeaveTheChangelog(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("in", 1), c.topic("counts", 1)

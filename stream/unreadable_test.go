@@ -86,6 +86,7 @@ func (c *cluster) skip(id string, skip plantopic.Skip) {
 
 // No error policy drops a batch that cannot be read. The task waits for a repair or for an operator.
 func TestUnreadableBatches(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, name := range []string{"skip", "dead letter", "fail", "operator"} {
 		t.Run(name, func(t *testing.T) {
@@ -195,6 +196,7 @@ func TestViewDoesNotOpenWithoutABatch(t *testing.T) {
 
 // The topic of a sink and a global table follow the same rule as a source.
 func TestUnreadableBatchOfASinkAndAGlobalTable(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, reader := range []string{"sink", "global table"} {
 		t.Run(reader, func(t *testing.T) {

@@ -145,6 +145,7 @@ func TestAddedPartitionsAreRead(t *testing.T) {
 
 // State behind a repartition topic keeps its partitions, while the app runs and at later starts.
 func TestStateBehindARepartitionOutlivesAddedPartitions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
 	in, out := c.topic("lines", 2), c.topic("counts", 1)
@@ -188,6 +189,7 @@ func countKeys(t *testing.T, in, out string, repartition bool) *topology.Plan {
 // State that is partitioned like its input can't adapt to added partitions. The app reports this immediately, and
 // again at the next start. Adding a repartition upstream of the store preserves the state.
 func TestStateOfATopicWithAddedPartitionsIsRefused(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
 	in, out := c.topic("in", 2), c.topic("counts", 1)
@@ -223,6 +225,7 @@ func TestStateOfATopicWithAddedPartitionsIsRefused(t *testing.T) {
 // An app that starts at the latest offset still reads partitions added later from their beginning, even if it was
 // stopped at the time and has never committed an offset.
 func TestLatestIsSettledAtTheFirstStart(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
 	in, out := c.topic("in", 2), c.topic("out", 1)
@@ -251,6 +254,7 @@ func TestLatestIsSettledAtTheFirstStart(t *testing.T) {
 
 // A topic is deleted while it is read. The app says so and goes on when it is back.
 func TestDeletedTopicIsReportedAndReadAgain(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
 	a := c.topic("a", 2)
@@ -287,6 +291,7 @@ func TestDeletedTopicIsReportedAndReadAgain(t *testing.T) {
 
 // A sink that gets more partitions is written to all of them.
 func TestAddedPartitionsAreWritten(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
 	in, out := c.topic("in", 1), c.topic("out", 1)
@@ -350,6 +355,7 @@ func TestLostInputIsReported(t *testing.T) {
 
 // An internal topic loses records: the app does not go on as if they had never been there.
 func TestLostRecordsOfInternalTopicsEndTheApp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	in, out := c.topic("lines", 1), c.topic("counts", 1)
@@ -395,6 +401,7 @@ func TestLostRecordsOfInternalTopicsEndTheApp(t *testing.T) {
 
 // A global table has the rows of partitions that its topic gets while the app runs.
 func TestAddedPartitionsOfAGlobalTable(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newWatchedCluster(t)
 	names := c.topic("names", 1)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -14,6 +15,7 @@ import (
 // Sessions and sliding windows grow over restarts, with the state on disk and with state
 // that is restored, and their final results come once.
 func TestWindowsOutliveTheirProcess(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t)
 	visits := c.topic("visits", 2)

@@ -224,6 +224,7 @@ func runBaskets(t *testing.T, seed uint64, inPlace bool) (steps, results []strin
 }
 
 func TestStateThatChangesInPlaceEqualsCopiedState(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	programs, withResults := slow.Rounds(80, 1200), 0
 	for seed := range uint64(programs) {

@@ -67,6 +67,7 @@ func countWords(windows *topology.Windows, combined bool) *topology.Topology {
 
 // The final results, their timestamps and the late records are the same with and without partial aggregates.
 func TestCombiningChangesNoResult(t *testing.T) {
+	slow.Extra(t)
 	slow.Checks(t, 10, 100)
 	rapid.Check(t, func(rt *rapid.T) {
 		const hour = time.Hour

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -130,6 +131,7 @@ func TestBuildRefusesOptionsOfRelatedOperators(t *testing.T) {
 
 // An operator takes the options of its kind. Any other option does not compile.
 func TestOptionsThatDoNotFitDoNotCompile(t *testing.T) {
+	slow.Extra(t)
 	var source strings.Builder
 	source.WriteString(optionsHeader)
 	type use struct{ call, option string }

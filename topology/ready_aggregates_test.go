@@ -100,6 +100,7 @@ func lastRows[K any](d *streamtest.Driver, topic topology.Topic[K, string]) map[
 // The built-in aggregates receive unsorted, partly combined input. Their rows must still match those of an ordered
 // Reduce.
 func TestReadyAggregatesEqualAnOrderedReduce(t *testing.T) {
+	slow.Extra(t)
 	const ms = time.Millisecond
 	kindsOfWindows := []struct {
 		topology.Windows

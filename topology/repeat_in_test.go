@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -23,6 +24,7 @@ func levelTopic(level string) topology.Topic[topology.WindowedKey[string], int64
 }
 
 func TestRepeatInCountsLateRecordsInOpenWindows(t *testing.T) {
+	slow.Extra(t)
 	const grace = 10 * time.Minute
 	top := topology.New()
 	byPage := top.From(in).GroupBy("by-page", topology.Identity)

@@ -83,6 +83,7 @@ func letters(w topology.Windows, sliced bool, opts ...topology.WindowOption) *to
 
 // With late records, restarts, small caches and commits between any two results, slices give the output of whole windows.
 func TestSlicesAgainstWholeWindows(t *testing.T) {
+	slow.Extra(t)
 	for seed := range slow.Rounds[uint64](20, 150) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		size := time.Duration(5+random.IntN(60)) * ms

@@ -206,6 +206,7 @@ func newOuterJoinDriver(t *testing.T) *driver {
 }
 
 func TestOuterJoinReadsLittleAtAStart(t *testing.T) {
+	slow.Extra(t)
 	const keys, size = 500, 100 << 10
 	d := newOuterJoinDriver(t)
 	var want []string

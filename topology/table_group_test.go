@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -80,6 +81,7 @@ func TestTableRowsInNoGroup(t *testing.T) {
 
 // The groups must match the current rows, for any sequence of changes, cache sizes and restarts.
 func TestTableAggregationAgainstModel(t *testing.T) {
+	slow.Extra(t)
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		d := newDriver(t, peopleTopology())

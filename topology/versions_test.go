@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -339,6 +340,7 @@ func (m *versionModel) asOf(key string, at int64) string {
 // The table always matches the model, for all times in its history, with random records, caches of
 // any size and restarts. The last update of each key is its latest value.
 func TestVersionedTableAgainstModel(t *testing.T) {
+	slow.Extra(t)
 	for seed := range uint64(40) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		d := newDriver(t, versionedTopology(40*ms))

@@ -9,6 +9,8 @@ import (
 
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 func newTestScheduler(t *testing.T) *Scheduler {
@@ -86,6 +88,7 @@ func TestKilledTasksEndWhereTheyWait(t *testing.T) {
 
 // A simulated cluster must not leak goroutines, because one command runs thousands of clusters.
 func TestNothingIsLeftOfACluster(t *testing.T) {
+	slow.Extra(t)
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	for _, v := range Run(Config{Seed: 3, Duration: 20 * time.Second}).Violations {
 		t.Error(v)

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // refused checks that a request gets an error, as render writes it.
@@ -139,6 +140,7 @@ func TestRegularExpressionsFollowACLs(t *testing.T) {
 
 // TestACLsInACluster checks changes that a node forwards, and a node that is only a controller.
 func TestACLsInACluster(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	gossip := brokertest.FreeAddress(t)
 	first := brokertest.Start(t, aclOptions("gossip.listener="+gossip)...)
@@ -159,6 +161,7 @@ func TestACLsInACluster(t *testing.T) {
 
 // Two of the nodes must ask the third for the current ACLs before they are ready.
 func TestDedicatedControllersStartWithACLs(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), await.Timeout)
 	defer cancel()

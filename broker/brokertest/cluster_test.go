@@ -122,6 +122,7 @@ func TestClusterServesClients(t *testing.T) {
 // The quorum survives the loss of any one node, and committed metadata survives a simultaneous power failure on all
 // nodes.
 func TestClusterOutlivesItsNodes(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	cluster := c.Node(0).ClusterID()
@@ -209,6 +210,7 @@ func TestClusterReplacesAndGrows(t *testing.T) {
 // With keys, a node that does not know them cannot join, and one of another cluster
 // is not heard.
 func TestStrangersStayOut(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	key, name := "AAAAAAAAAAAAAAAAAAAAAA==", ""
 	c := brokertest.StartCluster(t, 1, brokertest.Configure(func(c *broker.Config) {

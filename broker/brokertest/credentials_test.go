@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // TestCredentialErrors also passes on the Apache Kafka that LEAT_TEST_KAFKA names.
@@ -84,6 +85,7 @@ func (b *brokenRequests) OnBrokerDisconnect(kgo.BrokerMetadata, net.Conn) { b.Ad
 // TestRotateCertificatesAndPasswords follows docs/operations/security.md. Meanwhile one client keeps its connections,
 // and others connect to every node again and again.
 func TestRotateCertificatesAndPasswords(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newSecured(t)
 	addresses := brokertest.StartCluster(t, 3, append(s.options("SASL_SSL", "ssl.client.auth=sufficient", "broker.session.timeout.ms=60000",

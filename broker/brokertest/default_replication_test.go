@@ -109,6 +109,7 @@ func (l *loggedMessages) contain(part string) bool {
 }
 
 func TestClusterKeepsThreeCopies(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	cluster := brokertest.StartCluster(t, 3)
 	c := defaultsClient{t, cluster.Addrs()[0]}

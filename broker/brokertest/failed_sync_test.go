@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // sickNode is a disk whose syncs can be made to fail. It also collects the node's log.
@@ -66,6 +67,7 @@ func (n *sickNode) before(o vfs.Operation) error {
 // producers continue. No acknowledged record is lost, even if the node then loses power. Once its disk works again,
 // the node can rejoin.
 func TestFailedSyncHandsOver(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for name, fails := range map[string]func(string) bool{
 		"logs":             func(path string) bool { return !strings.Contains(path, "quorum") },

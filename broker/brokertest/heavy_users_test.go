@@ -331,6 +331,7 @@ func importQuotas(u *heavyUser) {
 // Producers with acks=all send several times the memory of the leader while its follower cannot write. The leader must take
 // all of it, and still answer a producer that does not need the follower.
 func TestSlowReplicaHoldsNoMemory(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	resume := make(chan struct{})
 	var started atomic.Int32

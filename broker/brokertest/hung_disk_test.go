@@ -24,6 +24,7 @@ import (
 // TestHungDiskHandsOver: a node whose disk stops answering reports that and loses its partitions, even
 // if it is idle. When the disk answers again, the node returns without a restart.
 func TestHungDiskHandsOver(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	t.Run("broker", func(t *testing.T) { hungDiskHandsOver(t, false) })
 	t.Run("active controller", func(t *testing.T) {

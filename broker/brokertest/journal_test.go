@@ -85,6 +85,7 @@ func flipInJournal(t *testing.T, b *brokertest.Broker, place func(journal []byte
 
 // TestDamagedJournalLosesNoReplicatedRecords cuts the power of all nodes, and flips a bit in the journal of some.
 func TestDamagedJournalLosesNoReplicatedRecords(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	header := func(_ []byte, rounds []int) int { return rounds[0] + 30 }
 	records := func(_ []byte, rounds []int) int { return rounds[0] + 3000 }

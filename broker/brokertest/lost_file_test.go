@@ -76,6 +76,7 @@ func filesOf(t *testing.T, node *brokertest.Broker, pattern string) []string {
 // After a crash of all nodes, the former leader found its last segment empty. It led again, and the two intact
 // replicas truncated their logs.
 func TestReplicaThatLostAFileDoesNotShortenTheOthers(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	last := func(files []string) string { return files[len(files)-1] }
 	for name, lose := range map[string]func(segments []string) error{
@@ -130,6 +131,7 @@ func TestReplicasLeadAfterTheRecoveryTimeoutWithAnAlert(t *testing.T) {
 }
 
 func TestNodeThatLostRaftStateMustRejoin(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for name, test := range map[string]struct {
 		files  string

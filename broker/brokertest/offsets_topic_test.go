@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/broker"
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 const offsetsTopic = "__consumer_offsets"
@@ -48,6 +49,7 @@ func (m *groupMember) run(t *testing.T, done <-chan struct{}) {
 // The node that coordinates a group dies: its members find another coordinator, which
 // has their commits, and go on.
 func TestGroupOutlivesItsCoordinator(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3)
 	a := admin(t, c.Addrs()...)
@@ -148,6 +150,7 @@ func replicated(t *testing.T, a *kadm.Client, topic string, replicas int) bool {
 // A cluster of one grows to three, and the topic that holds the groups gets more
 // replicas by a reassignment, as with `leat topic alter`: commits are kept.
 func TestGroupsGetMoreReplicas(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	first := brokertest.Start(t, brokertest.Configure(func(b *broker.Config) { b.Gossip = "127.0.0.1:0" }))
 	a := admin(t, first.Addr())

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // startForQuotas starts a broker whose quotas allow a burst of one second. All users may do
@@ -146,6 +147,7 @@ func TestConnectionRateQuota(t *testing.T) {
 }
 
 func TestRequestQuota(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	address, admin := startForQuotas(t)
 	alice := connectAs(t, address, "alice")

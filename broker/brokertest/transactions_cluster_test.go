@@ -50,6 +50,7 @@ func produceAndEnd(t *testing.T, c *kgo.Client, end kgo.TransactionEndTry, betwe
 // Whether the coordinator or a partition leader dies, readers see the outcome that was reported to the client, and no
 // transaction stays open.
 func TestTransactionsOutliveTheirCoordinator(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	cluster := brokertest.StartCluster(t, 3, brokertest.InMemoryDisk())
 	addrs := cluster.Addrs()

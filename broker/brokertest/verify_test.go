@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/logcheck"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // flipBit changes a bit in the middle of a record of a segment, which is read by nobody
@@ -41,6 +42,7 @@ func flipBit(t *testing.T, segment string) (whole []byte) {
 // A flipped bit must be found and repaired on leaders and followers, even if no one consumes the record. Otherwise it
 // could go unnoticed until the intact replicas are gone, because a restart only rereads the last segment.
 func TestFlippedBitIsFoundAndRepaired(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, who := range []string{"leader", "follower"} {
 		t.Run(who, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // shop is a running process of the service.
@@ -97,6 +98,7 @@ func maintain(t *testing.T, want string, arguments ...string) {
 }
 
 func TestService(t *testing.T) {
+	slow.Extra(t)
 	t.Setenv("ADMIN_PASSWORD", "sesame")
 	useNewCluster(t)
 	s := startShop(t)

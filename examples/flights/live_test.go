@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/browser"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -61,6 +62,7 @@ func startLive(t *testing.T, dir string, speed time.Duration) (_ *live, stop fun
 
 // Across a restart, the live replay joins each flight of the week exactly once, and with the same weather as DuckDB.
 func TestLiveReplayContinues(t *testing.T) {
+	slow.Extra(t)
 	*all = true
 	dir := t.TempDir()
 	departuresBefore := func(end time.Time) string {

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/pgtest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
 )
 
@@ -40,6 +41,7 @@ func pathsOf(spans []sdk.ReadOnlySpan, id trace.TraceID, root trace.SpanID, befo
 }
 
 func TestOneTraceFromTheRequestToTheRow(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	spans := recorder()
 	database := pgtest.New(t)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // appModules are the other modules that every app may link. Before you add one, consider a package that users import only if
@@ -42,6 +44,7 @@ var optionalPackages = []string{
 
 // TestTheConsoleLinksNoSchemaLibraries checks a program with a broker and a console, which TestWhatAMinimalAppLinks leaves out.
 func TestTheConsoleLinksNoSchemaLibraries(t *testing.T) {
+	slow.Extra(t)
 	t.Chdir(repositoryRoot)
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "./examples/wordcount").Output()
 	if err != nil || !strings.Contains(string(out), "/stream/internal/console\n") {
@@ -56,6 +59,7 @@ func TestTheConsoleLinksNoSchemaLibraries(t *testing.T) {
 
 // TestWhatAMinimalAppLinks checks that programs pay only for what they use.
 func TestWhatAMinimalAppLinks(t *testing.T) {
+	slow.Extra(t)
 	t.Chdir(repositoryRoot)
 	for _, app := range []struct {
 		arguments []string
@@ -90,6 +94,7 @@ func TestWhatAMinimalAppLinks(t *testing.T) {
 // Some packages add routes to http.DefaultServeMux when they are imported. docs/operations/security.md explains the two
 // imports that we can't avoid.
 func TestImportsAddNoOtherRoutes(t *testing.T) {
+	slow.Extra(t)
 	t.Chdir(repositoryRoot)
 	addsRoutes := []string{"expvar", "net/http/pprof", "golang.org/x/net/trace"}
 	documented := []string{

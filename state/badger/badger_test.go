@@ -174,6 +174,7 @@ func TestLargeRestoreWritesEachRowOnce(t *testing.T) {
 
 // Badger limits keys to 65,000 bytes. Store keys can be longer, and two keys may differ only beyond that limit.
 func TestKeysBeyondTheLimitOfBadger(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = 1
@@ -299,6 +300,7 @@ func BenchmarkCheckpoint(b *testing.B) {
 
 // Badger builds a table in memory, so large tables would break the budget.
 func TestTablesDoNotGrowWithTheStore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	e := openStore(t, b)

@@ -152,6 +152,7 @@ func TestBuffersShareTheirBudget(t *testing.T) {
 }
 
 func TestFrequentScansSortTheBuffer(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	e := openStore(t, b)
@@ -169,6 +170,7 @@ func TestFrequentScansSortTheBuffer(t *testing.T) {
 
 // It is not parallel, because it counts goroutines.
 func TestSmallStoresAreCheap(t *testing.T) {
+	slow.Extra(t)
 	b, _ := open(t, t.TempDir())
 	random := rand.New(rand.NewPCG(1, 1))
 	before := runtime.NumGoroutine()
@@ -218,6 +220,7 @@ func TestManySmallStoresDoNotSpill(t *testing.T) {
 
 // Three writers shrink each other's buffers, also during restores and scans. Each store ends with a crash after a checkpoint.
 func TestStoresShrinkEachOther(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = 1 << 20
@@ -272,6 +275,7 @@ func TestCrashAfterSavedSegmentsWereRetired(t *testing.T) {
 }
 
 func TestCheckpointSpillsABufferThatOverflows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	b.config.bufferBytes = 2 << 20

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
 )
 
@@ -31,6 +32,7 @@ func measureCold(t *testing.T, r run, read func()) diskCost {
 
 // It is not parallel, because it measures the whole process.
 func TestColdStoreReadsOnlyWhatItNeeds(t *testing.T) {
+	slow.Extra(t)
 	dir, err := os.MkdirTemp("/var/tmp", "leat") // unlike the default, this directory is rarely in memory
 	if err != nil {
 		t.Skip(err)

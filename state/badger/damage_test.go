@@ -462,6 +462,7 @@ func TestDamageUnderAnOpenStoreNeverReachesAResult(t *testing.T) {
 // A copied block is valid only if it happens to have the same length as the one that it replaces. That depends on the run's
 // random seed, and is true of about one run in twenty.
 func TestScanFindsABlockInTheWrongPlace(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b, _ := open(t, t.TempDir())
 	e := openStore(t, b)

@@ -172,6 +172,7 @@ func TestMergeWaitsForRoom(t *testing.T) {
 
 // Runs with many old values are merged although the disk has no room for a second copy of them.
 func TestMergeNeedsRoomOnlyForItsResult(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	d := &disk{}
 	d.free.Store(defaultReserveBytes + 10<<20)

@@ -89,6 +89,7 @@ func (garbage) Compress(*bytes.Buffer, []byte, ...kgo.CompressFlag) ([]byte, kgo
 
 // The process has not joined its group, and the app has left nothing else in the cluster.
 func TestAppThatWaitsAtAGlobalTableIsVisible(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := leatAt(t, brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("batch.validation.enable", "false")).Addr())
 	for _, topic := range []string{"in", "rows"} {

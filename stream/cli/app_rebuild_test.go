@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/internal/health/status"
@@ -17,6 +18,7 @@ import (
 )
 
 func TestRebuildIsPartOfItsApp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := newLeat(t)
 	id := clitest.Name("shop")

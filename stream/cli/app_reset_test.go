@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -18,6 +19,7 @@ import (
 
 // A killed reset can leave a transaction open in the plan topic. The next reset fences it only after its survey.
 func TestSurveyOfAResetIgnoresOpenTransactions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := newLeat(t)
 	id, in := clitest.Name("shop"), clitest.Name("in")

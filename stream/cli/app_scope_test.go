@@ -161,6 +161,7 @@ func (c *securedShop) editedSavepoint(oldAndNew ...string) string {
 }
 
 func TestStoredDataStaysInScope(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for grant := range ownGrants {
 		t.Run(grant, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -83,6 +84,7 @@ func (l *leat) deleteOneRecord(topic string) {
 }
 
 func TestRemovedInputIsNotLag(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := newLeat(t)
 	id := clitest.Name("shop")

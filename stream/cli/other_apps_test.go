@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/secured"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
 	"github.com/leatlog/leat/stream/internal/manifest"
@@ -32,6 +33,7 @@ func (l *leat) storePlan(m *manifest.Manifest, login ...string) {
 }
 
 func TestOtherAppsPlansCountOnlyWithinTheirPermissions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := leatAt(t, brokertest.Start(t, append(secured.Options(t, "shop", "billing"), brokertest.InMemoryDisk())...).Addr())
 	asAdmin := "--command-config=" + secured.Properties(t, secured.Admin)
@@ -105,6 +107,7 @@ func TestNeighboursShareNoCreatedTopic(t *testing.T) {
 }
 
 func TestMonitoringUserSeesTheLagOfApps(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := leatAt(t, brokertest.Start(t, append(secured.Options(t, "prometheus"), brokertest.InMemoryDisk())...).Addr())
 	asAdmin := "--command-config=" + secured.Properties(t, secured.Admin)

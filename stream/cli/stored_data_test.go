@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/manifest"
@@ -60,6 +61,7 @@ func unfinished(kind string, work map[string]any) string {
 }
 
 func TestAStoredCommandIsNeverAdvice(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newTenants(t)
 	for record, want := range map[string]string{
@@ -79,6 +81,7 @@ func TestAStoredCommandIsNeverAdvice(t *testing.T) {
 }
 
 func TestAMalformedPlanHarmsOnlyItsApp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newTenants(t)
 	c.create("shop-plan", "orders")
@@ -155,6 +158,7 @@ func (c *tenants) refusesRedrive(want string, args ...string) {
 }
 
 func TestForgedDeadLettersReachNoOtherApp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newTenants(t)
 	c.create("orders", "shop-plan", "team-dead", "shared")
@@ -176,6 +180,7 @@ func TestForgedDeadLettersReachNoOtherApp(t *testing.T) {
 }
 
 func TestARedriveStaysInItsAppsTopics(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newTenants(t)
 	c.create("orders", "eu-orders", "team-eu-plan", "team-dead")
@@ -205,6 +210,7 @@ func TestARedriveStaysInItsAppsTopics(t *testing.T) {
 
 // The test follows the advice for a plan that the app's own user has ruined.
 func TestAnAppWithAMalformedPlanCanContinueOrBeRemoved(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newTenants(t)
 	c.create("team-in", "team-out")

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/testenv/pty"
 	"github.com/leatlog/leat/internal/testenv/secured"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
@@ -106,6 +107,7 @@ func TestConsumeDecodesDeclaredFormats(t *testing.T) {
 }
 
 func TestAPlanDescribesOnlyTopicsThatItsAppMayUse(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := leatAt(t, brokertest.Start(t, append(secured.Options(t, "eve"), brokertest.InMemoryDisk())...).Addr())
 	asAdmin := "--command-config=" + secured.Properties(t, secured.Admin)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
@@ -46,6 +47,7 @@ func TestCommandsProtectEvents(t *testing.T) {
 
 // A vault is never part of an app's plan, and neither is an entity after a reset.
 func TestCommandsProtectVaultsAndEntitiesWithoutAPlan(t *testing.T) {
+	slow.Extra(t)
 	l := newLeat(t)
 	vault := clitest.Name("people")
 	entity := clitest.Name("accounts")

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -15,6 +16,7 @@ import (
 
 // An app whose state is partitioned by a topic would lose it when the topic gets more partitions.
 func TestAddPartitionsWarnsOfStreamApps(t *testing.T) {
+	slow.Extra(t)
 	l := newLeat(t)
 	orders, clicks := clitest.Name("orders"), clitest.Name("clicks")
 	direct := clitest.Name("direct")

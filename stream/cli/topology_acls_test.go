@@ -88,6 +88,7 @@ func (l *leat) startSecured() (settings func(user string) string, audit string) 
 // TestTopologyACLs runs an exactly-once app with the permissions that `leat topology acls` prints, on a
 // broker that allows nothing else.
 func TestTopologyACLs(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	var target sinktest.Target[string, int64]
 	p := guarded(t, &target)
@@ -288,6 +289,7 @@ func checkChangesByTheUserOfAnApp(l *leat, p *topology.Plan, settings func(user 
 
 // The command leat rollup also uses its topics outside its topology.
 func TestTopologyACLsOfARollup(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := leatAt(t, "")
 	dir := t.TempDir()

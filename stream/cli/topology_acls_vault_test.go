@@ -7,11 +7,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/personal"
 )
 
 func TestTopologyACLsCoverAVault(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := leatAt(t, "")
 	settings, audit := l.startSecured()

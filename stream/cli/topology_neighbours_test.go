@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/clitest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/manifest"
@@ -28,6 +29,7 @@ import (
 )
 
 func TestPermissionsOfNeighbours(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	users := filepath.Join(t.TempDir(), "users")
 	if err := os.WriteFile(users, []byte("admin=secret\nshop=secret\neu=secret\n"), 0o600); err != nil {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
@@ -23,6 +24,7 @@ func exportedPlan(t *testing.T, d manifest.Description) string {
 }
 
 func TestOverlapsNeedConsent(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := leatAt(t, "")
 	settings, _ := l.startSecured()
@@ -69,6 +71,7 @@ func TestOverlapsNeedConsent(t *testing.T) {
 }
 
 func TestPrivateTopicsNeedConsent(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	l := leatAt(t, "")
 	settings, _ := l.startSecured()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/stream/streamtest"
@@ -31,6 +32,7 @@ func depositTwice(a Account, e Deposited) Account { return a.Deposited(e).Deposi
 
 // The history is longer than the audit's savings, so the check has to continue while the app is idle.
 func TestFoldThatChangesWithoutAVersionIsReported(t *testing.T) {
+	slow.Extra(t)
 	const events, sum = 2400, 2400 * 2401 / 2
 	c := newCluster(t)
 	c.createTopic("accounts-events", forEver)
@@ -75,6 +77,7 @@ func TestChangedFoldIsReportedEvenIfTheStateIsNotCached(t *testing.T) {
 }
 
 func TestAuditIsBounded(t *testing.T) {
+	slow.Extra(t)
 	const events = 1000
 	c := newCluster(t)
 	c.createTopic("accounts-events", forEver)
@@ -107,6 +110,7 @@ func (l *lenientTest) Errorf(format string, args ...any) {
 }
 
 func TestImpureFoldFailsTests(t *testing.T) {
+	slow.Extra(t)
 	const rareAmount = 77
 	calls := 0
 	impure := newAccounts(func(a Account, e Deposited) Account {

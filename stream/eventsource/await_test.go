@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -102,6 +103,7 @@ func TestClaims(t *testing.T) {
 }
 
 func TestHandlersStopWaitingWhenTheirServerShutsDown(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	accounts, _ := c.start(newAccounts(Account.Deposited))
 	c.send(accounts, "ann", Deposit{1})

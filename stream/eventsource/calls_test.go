@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -170,6 +171,7 @@ func TestCallFollowsTheCommit(t *testing.T) {
 }
 
 func TestHangingCallsHoldUpNothing(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	p := payments{hang: make(chan struct{})}
 	defer close(p.hang)
@@ -219,6 +221,7 @@ func TestHangingCallsHoldUpNothing(t *testing.T) {
 
 // Each failure returns all tasks of the worker to their last commits.
 func TestCallOutlastsTheFailuresOfAnotherTask(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	var failures, requests atomic.Int64
 	entity := newDiary(nil).Command(func(_ []string, d *eventsource.Decision, c Pay) error {
@@ -259,6 +262,7 @@ func TestCallOutlastsTheFailuresOfAnotherTask(t *testing.T) {
 
 // One call is done and one is pending, while the app is replayed, restored and moved to another cluster.
 func TestCallsSurviveSavepointsAndAreNotReplayed(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	p := payments{hang: make(chan struct{})}
 	entity := p.entity(eventsource.AttemptTimeout(time.Hour))
@@ -320,6 +324,7 @@ func TestCallsSurviveSavepointsAndAreNotReplayed(t *testing.T) {
 }
 
 func TestPartitionsShareTheLimitOfCalls(t *testing.T) {
+	slow.Extra(t)
 	const limit, keys = 3, 12
 	c := newCluster(t)
 	c.config.Workers = 2

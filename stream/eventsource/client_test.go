@@ -176,6 +176,7 @@ func TestSendReturnsEventsOrTypedErrors(t *testing.T) {
 }
 
 func TestUnknownOutcomeCanBeRetried(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	entity := newAccounts(Account.Deposited)
 	first := c.client(entity, nil)
@@ -202,6 +203,7 @@ func TestUnknownOutcomeCanBeRetried(t *testing.T) {
 
 // A command is never decided twice, even if the program changes or the app's state is rebuilt.
 func TestRebuildsDecideNothingAgain(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	buggy := func(a Account, e Deposited) Account { a.Balance += 2 * e.Amount; return a }
 	accounts, stop := c.start(newAccounts(buggy))
@@ -253,6 +255,7 @@ func TestRebuildsDecideNothingAgain(t *testing.T) {
 }
 
 func TestSecondAppIsRefused(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	accounts, _ := c.start(newAccounts(Account.Deposited))
 	c.send(accounts, "ann", Deposit{10})
@@ -265,6 +268,7 @@ func TestSecondAppIsRefused(t *testing.T) {
 }
 
 func TestSettingsThatDeleteEventsAreRefused(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.createTopic("accounts-events", forEver)
 	for name, value := range map[string]string{"retention.ms": "1000000", "retention.bytes": "1000000", "cleanup.policy": "compact"} {
@@ -278,6 +282,7 @@ func TestSettingsThatDeleteEventsAreRefused(t *testing.T) {
 }
 
 func TestMissingEventsAreNeverOverwritten(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	entity := newAccounts(Account.Deposited)
 	c.createTopic("accounts-events", forEver)

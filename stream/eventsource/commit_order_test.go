@@ -10,11 +10,14 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // If a command's transaction began with its records, Apache Kafka would hold them for 20 ms whenever the previous
 // transaction is still ending.
 func TestOffsetsOpenTheTransactionOnOtherBrokers(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	entity := newAccounts(Account.Deposited)
 	accounts := c.client(entity, nil)

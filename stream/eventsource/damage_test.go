@@ -49,6 +49,7 @@ func TestLossySettingsAreReported(t *testing.T) {
 
 // The test can't wait for the log cleaner, so it makes the gap by committing only a key's second event.
 func TestEventsWithGapsAreLost(t *testing.T) {
+	slow.Extra(t)
 	for _, finder := range []string{"process", "export"} {
 		t.Run(finder, func(t *testing.T) {
 			c := newCluster(t)
@@ -90,6 +91,7 @@ func (c *cluster) acceptLostStores(entity eventsource.AnyEntity) {
 }
 
 func TestLostCommandIDsAndPendingWorkMustBeAccepted(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.use(plainWallets(), 1, Paid{1})
 	c.deleteTopics("accounts-outcomes", "accounts-decided", "accounts-pending")
@@ -106,6 +108,7 @@ func TestLostCommandIDsAndPendingWorkMustBeAccepted(t *testing.T) {
 }
 
 func TestAppRemembersAVaultWhoseCatalogIsDeleted(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	open := func(app, dir string) error {
 		config := c.config

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/report"
@@ -50,6 +51,7 @@ func (c *cluster) startTopology(top *topology.Topology) (*stream.App, func()) {
 // Partition 0 has an unknown event. Later events in partition 1 then wait for it in the repartition topic, which has to
 // be empty at a cutover. They are hours later, so the drain must not close the unknown event's window either.
 func TestReaderWaitsForANewerVersion(t *testing.T) {
+	slow.Extra(t)
 	for name, tc := range map[string]struct {
 		policy  topology.ErrorPolicy
 		version int
@@ -121,6 +123,7 @@ func (c *cluster) writeEvent(key string, version int64, data any, after time.Dur
 }
 
 func TestOldProcessInTheSameAppLosesNoEvent(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	var sums *topology.Table[string, int]
 	build := func(entity *eventsource.Entity[int]) *topology.Topology {
@@ -150,6 +153,7 @@ func TestOldProcessInTheSameAppLosesNoEvent(t *testing.T) {
 }
 
 func TestOtherReadersReportAnUnknownEvent(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.start(upgradedWallets())
 	old := c.client(plainWallets(), nil)
@@ -232,6 +236,7 @@ func TestCountHasOnlyTheSelectedParts(t *testing.T) {
 }
 
 func TestPlanWithANewEntityOrVersion(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	expectPlan := func(top *topology.Topology, want string) {
 		t.Helper()

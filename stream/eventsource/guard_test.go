@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -125,6 +126,7 @@ func TestProgramThatWouldMisreadEventsDoesNotStart(t *testing.T) {
 }
 
 func TestRollbackWorksUntilSomethingNewIsRecorded(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	newer := wallets(func(e PaidNoted) int { return e.Amount }).Event(func(n int, _ Noted) int { return n })
 	c.use(newer, 1, PaidNoted{Amount: 1})
@@ -145,6 +147,7 @@ func TestRollbackWorksUntilSomethingNewIsRecorded(t *testing.T) {
 }
 
 func TestProgramThatWouldMisreadATimeoutOrACallDoesNotStart(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	type Cancel struct{}
 	withTimeout := func() *eventsource.Entity[int] {
@@ -174,6 +177,7 @@ func TestDeployInATestRefusesToMisreadEvents(t *testing.T) {
 }
 
 func TestOnlyOneOfSeveralAppsStarts(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
@@ -196,6 +200,7 @@ func TestOnlyOneOfSeveralAppsStarts(t *testing.T) {
 }
 
 func TestEntityMovesOnlyFromAStoppedApp(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	client, stop := c.start(plainWallets())
 	c.pay(client, 1, Paid{1})
@@ -211,6 +216,7 @@ func TestEntityMovesOnlyFromAStoppedApp(t *testing.T) {
 }
 
 func TestSavepointKeepsTheTypesAndDropsStrayRecords(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.use(plainWallets(), 5, Paid{5})
 	c.importRaw("w", `{"version":1,"key":"w","type":"Paid","data":{"Amount":1000}}`, false)
@@ -226,6 +232,7 @@ func TestSavepointKeepsTheTypesAndDropsStrayRecords(t *testing.T) {
 }
 
 func TestDiffComparesStates(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.use(plainWallets(), 7, Paid{3}, Paid{4})
 	ends := func() string {
@@ -279,6 +286,7 @@ func TestDiffComparesAProjectionAndDecidesNothing(t *testing.T) {
 // Under a steady flow of commands, the active segment always holds recent replies. Old replies can only expire if the
 // broker rolls segments.
 func TestRepliesExpireWhileNewOnesArrive(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.config.Bootstrap = []string{brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("log.retention.check.interval.ms", "20")).Addr()}
 	_, err := c.run(plainWallets(eventsource.Partitions(1)), "--until-end")
@@ -306,6 +314,7 @@ func TestRepliesExpireWhileNewOnesArrive(t *testing.T) {
 }
 
 func TestAppShortensTheSegmentsOfReplies(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.use(plainWallets(), 0)
 	if found, err := c.admin.TopicConfigs(c.ctx, "accounts-replies"); err != nil || found["accounts-replies"]["segment.ms"].Value != "900000" {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
@@ -175,6 +176,7 @@ func (c *cluster) importRaw(key, event string, everywhere bool) {
 
 // The reply would be too large for the reply topic, and writing it would stop the task.
 func TestReadOfAHugeImportedEventFailsAlone(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.config.Compression = "none"
 	c.createTopic("accounts-events", forEver)
@@ -188,6 +190,7 @@ func TestReadOfAHugeImportedEventFailsAlone(t *testing.T) {
 }
 
 func TestRetrySucceedsAlthoughItsEventsDoNotFitIntoTheReply(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	entity := newAccounts(Account.Deposited).Removed[Deposited]("Page")
 	var lines strings.Builder

@@ -180,6 +180,7 @@ func (ps *payers) awaitProgress(t *testing.T) {
 }
 
 func TestDeletedEventsAreRecoveredFromRunningProcesses(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	entity := plainWallets()
 	bank, audit := topologyOf(entity), topology.New()
@@ -291,6 +292,7 @@ func TestEachKindOfLossIsRecovered(t *testing.T) {
 }
 
 func TestNothingIsDecidedOnAReplacedTopic(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	p := c.prepare("bank", c.config.StateDir, topologyOf(plainWallets()))
 	sealed.Open(p.App).SetWatchInterval(time.Hour)
@@ -312,6 +314,7 @@ func TestNothingIsDecidedOnAReplacedTopic(t *testing.T) {
 
 // No request can bring a topic back with its ID, so this test reports the loss itself.
 func TestProcessContinuesIfTheOriginalTopicReturns(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	var loss atomic.Pointer[catalog.Loss]
 	vault := &rescue.Vault{
@@ -333,6 +336,7 @@ func TestProcessContinuesIfTheOriginalTopicReturns(t *testing.T) {
 }
 
 func TestStandbyKeepsItsCopyOfLostEvents(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.config.StandbyReplicas = 1
 	c.config.Query.Token = "the token of the query ports"
@@ -401,6 +405,7 @@ func TestMissingEventsAreNamedAndNeverDiscarded(t *testing.T) {
 }
 
 func TestDamagedStoreStillYieldsItsEvents(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	stale, damaged := c.config.StateDir, t.TempDir()
 	c.use(plainWallets(), 1, Paid{1})
@@ -432,6 +437,7 @@ func TestDamagedStoreStillYieldsItsEvents(t *testing.T) {
 }
 
 func TestPartitionThatNobodyHeldIsNamedWithoutSnapshots(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.use(plainWallets(), 1, Paid{1})
 	c.must(c.resetApp("bank"))
@@ -441,6 +447,7 @@ func TestPartitionThatNobodyHeldIsNamedWithoutSnapshots(t *testing.T) {
 }
 
 func TestResetDoesNotFeedRecoveredEventsToAPermanentStore(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	countInto := func(store string) {
 		top := topology.New()
@@ -464,6 +471,7 @@ func TestResetDoesNotFeedRecoveredEventsToAPermanentStore(t *testing.T) {
 }
 
 func TestOnlyAnImportStartsAnEntityAfresh(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	dir := c.config.StateDir
 	c.use(plainWallets(), 1, Paid{1})
@@ -598,6 +606,7 @@ func (c *cluster) watchLog(text string) (wasLogged func() bool) {
 }
 
 func TestExportFindsLossesThatOnlyAProcessKnows(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	p := c.runProcess(c.prepare("bank", "", topologyOf(plainWallets())))
 	c.pay(c.client(plainWallets(), nil), 1, Paid{1})
@@ -620,6 +629,7 @@ func TestExportFindsLossesThatOnlyAProcessKnows(t *testing.T) {
 }
 
 func TestProcessWithoutAQueryPortIsReported(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.use(plainWallets(), 1, Paid{1})
 	c.config.Query.Listen = "off"
@@ -637,6 +647,7 @@ func TestProcessWithoutAQueryPortIsReported(t *testing.T) {
 }
 
 func TestReaderStartsOnAMirrorThatExpiresEvents(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.use(plainWallets(), 3, Paid{1}, Paid{2})
 	c.liftProtection("accounts-events")

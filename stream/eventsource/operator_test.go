@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -100,6 +101,7 @@ func TestRetriesGetTheFirstOutcome(t *testing.T) {
 
 // Whatever has happened in between, a record that is read again is answered from memory or refused.
 func TestNoRecordIsDecidedTwice(t *testing.T) {
+	slow.Extra(t)
 	s := newScript(t)
 	type sent struct {
 		at time.Time

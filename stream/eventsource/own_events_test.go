@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/topology"
@@ -13,6 +14,7 @@ import (
 
 // The topic of the events is the input of one task, and the changelog that another task restores at the same time.
 func TestAppReadsItsOwnEventsAfterARestart(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	for start := int64(1); start <= 3; start++ {
 		entity := newAccounts(Account.Deposited)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 )
 
@@ -40,6 +41,7 @@ func TestAppProtectsWhatItCannotRecompute(t *testing.T) {
 }
 
 func TestImportProtectsEvents(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	_, err := plainWallets().Import(c.ctx, c.config, strings.NewReader(paidLine("w", 1, 5)))
 	c.must(err)
@@ -47,6 +49,7 @@ func TestImportProtectsEvents(t *testing.T) {
 }
 
 func TestResetDoesNotBeginIfAChangelogIsProtected(t *testing.T) {
+	slow.Extra(t)
 	const changelog = "bank-accounts-states-changelog"
 	c := newCluster(t)
 	accounts, stop := c.start(newAccounts(Account.Deposited))

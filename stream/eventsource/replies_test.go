@@ -136,6 +136,7 @@ func sendAside(address string, request []byte) error {
 }
 
 func TestFencedOwnerConfirmsNothingAndLosesNoReply(t *testing.T) {
+	slow.Extra(t)
 	for name, commits := range map[string]bool{"before the commit": false, "after the commit": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)
@@ -242,6 +243,7 @@ func TestResentCommandOnlyAsksForItsOutcome(t *testing.T) {
 }
 
 func TestTopicClientHasItsOwnReplyPartition(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.must(c.admin.AddPartitions(c.ctx, 16, "accounts-replies"))
 	entity := newAccounts(Account.Deposited)
@@ -287,6 +289,7 @@ func (p produceHook) Write(request []byte) (int, error) {
 }
 
 func TestNewOwnerAnswersTheOriginalWhileTheCopyIsStuck(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	entity := newAccounts(Account.Deposited)
 	_, stop := c.start(entity)
@@ -328,6 +331,7 @@ func TestNewOwnerAnswersTheOriginalWhileTheCopyIsStuck(t *testing.T) {
 }
 
 func TestCopiedCallIDGetsNoOtherRecordsReply(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	accounts, _ := c.start(newAccounts(Account.Deposited))
 	c.send(accounts, "ann", Deposit{1}, eventsource.ID("first"))
@@ -362,6 +366,7 @@ func TestCopiedCallIDGetsNoOtherRecordsReply(t *testing.T) {
 }
 
 func TestKeyStoreEnablesDirectRepliesOnAnEncryptedCluster(t *testing.T) {
+	slow.Extra(t)
 	authority, err := certs.NewAuthority()
 	if err != nil {
 		t.Fatal(err)

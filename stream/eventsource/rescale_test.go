@@ -115,6 +115,7 @@ func newChores(isFixed *atomic.Bool, partitions int32) *eventsource.Entity[[]str
 }
 
 func TestEverythingFollowsItsKeyInARescale(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	var isFixed atomic.Bool
 	small, large := newChores(&isFixed, 2), newChores(&isFixed, 8)

@@ -95,6 +95,7 @@ func TestEntityRefusesEventsThatARestoreHasCut(t *testing.T) {
 
 // The key "w" is missing from all that remains, so nothing but the start offsets shows the loss.
 func TestExportOfCutEventsNeedsConsentIfTheSnapshotsAreLostToo(t *testing.T) {
+	slow.Extra(t)
 	for name, isDeleted := range map[string]bool{"cut": false, "deleted": true} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)

@@ -106,6 +106,7 @@ func (w *workshop) expectDecision(t eventsource.T, key string, c Tinker, events 
 }
 
 func TestDecisionsEqualThoseOnAFreshFold(t *testing.T) {
+	slow.Extra(t)
 	slow.Checks(t, 60, 600)
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newWorkshop(stateTypes.Draw(rt, "type"))
@@ -136,6 +137,7 @@ func TestDecisionsEqualThoseOnAFreshFold(t *testing.T) {
 
 // Unlike streamtest, a real app keeps states in memory from one commit to the next, and passes them to clients.
 func TestAppAndClientEqualAFreshFold(t *testing.T) {
+	slow.Extra(t)
 	for seed := range slow.Rounds(4, 32) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c := newCluster(t)
@@ -195,6 +197,7 @@ func TestTimesInEventsKeepOnlyTheirOffset(t *testing.T) {
 }
 
 func TestCostOfFoldingAgainIsAHint(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	courses, stop := c.start(newCourses(berlin))
 	_, err := courses.Send(c.ctx, "piano", Noted{})
@@ -240,6 +243,7 @@ func TestTableOfStatesContinuesOnceItsStateSurvives(t *testing.T) {
 }
 
 func TestSnapshotIsNotUsedAfterAnImportReplacesItsEvents(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	wallets, stop := c.start(plainWallets())
 	_, err := wallets.Send(c.ctx, "w", Paid{1})

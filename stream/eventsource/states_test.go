@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -66,6 +67,7 @@ func (c *cluster) runReport(build func(*topology.Topology), f func(context.Conte
 }
 
 func TestStatesAreRightOrRefused(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	first := newAccounts(Account.Deposited)
 	accounts, _ := c.start(first)
@@ -180,6 +182,7 @@ func (p walletProcess[S]) deposit(c *cluster, key string) S {
 }
 
 func TestStateGainsAFieldInARollingDeploy(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.createTopic("accounts-events", map[string]string{"retention.ms": "-1"})
 	rows := &sinktest.Target[string, wallet]{}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/eventsource"
 )
 
@@ -25,6 +26,7 @@ func (d diary) startAfter(wait time.Duration) {
 }
 
 func TestTimeoutWaitsForLateSteps(t *testing.T) {
+	slow.Extra(t)
 	for name, c := range map[string]struct {
 		step func(*eventsource.Decision)
 		want []string
@@ -90,6 +92,7 @@ func TestRecurringTimeoutWithStepsKeepsItsSchedule(t *testing.T) {
 
 // The first call hangs and holds the only slot, so the second call can't start until after its deadline and a restart.
 func TestTimeoutWaitsForAQueuedCall(t *testing.T) {
+	slow.Extra(t)
 	const wait = 100 * time.Millisecond
 	c := newCluster(t)
 	entity := func(call func(context.Context) error) *eventsource.Entity[[]string] {

@@ -49,6 +49,7 @@ func TestCommandOfAStreamIsDecidedOnceForEver(t *testing.T) {
 }
 
 func TestInvalidCommandOfAStreamIsListed(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	entity := newDiary(nil)
 	client, _ := c.start(entity)

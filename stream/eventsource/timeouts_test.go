@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
@@ -158,6 +159,7 @@ func TestTimeoutsWaitForInputUpstream(t *testing.T) {
 
 // Only the earliest timeouts are kept in memory.
 func TestManyTimeoutsFireInOrder(t *testing.T) {
+	slow.Extra(t)
 	d := runDiary(t, newDiary(nil))
 	set := waits{}
 	want := []string{"a:set"}
@@ -200,6 +202,7 @@ func newImpatient(wait time.Duration) *eventsource.Entity[[]time.Time] {
 }
 
 func TestMergedStreamsSendTheirCommandsInOrder(t *testing.T) {
+	slow.Extra(t)
 	orders := newDiary(nil)
 	top := topology.New()
 	eventsource.Add(top, orders)
@@ -243,6 +246,7 @@ func TestSagaThatKeepsUpHasItsExactDeadline(t *testing.T) {
 }
 
 func TestSagaThatBeginsInAnOutageHasTimeForItsFirstStep(t *testing.T) {
+	slow.Extra(t)
 	const wait = 400 * time.Millisecond
 	c := newCluster(t)
 	saga := newImpatient(wait)
@@ -272,6 +276,7 @@ func TestSagaThatBeginsInAnOutageHasTimeForItsFirstStep(t *testing.T) {
 }
 
 func TestTimeoutsKeepTheirPlaceInAnOutage(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	entity := newDiary(nil)
 	_, stop := c.start(entity)
@@ -308,6 +313,7 @@ func TestTimeoutsKeepTheirPlaceInAnOutage(t *testing.T) {
 
 // The second run ends with its input, which must not cut short the timeouts that were already due.
 func TestPaymentDuringAnOutageMeetsTheDeadline(t *testing.T) {
+	slow.Extra(t)
 	const wait = time.Second
 	c := newCluster(t)
 	c.createTopic("payments", nil)

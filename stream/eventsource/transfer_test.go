@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/report"
@@ -39,6 +40,7 @@ func (c *cluster) export() []string {
 }
 
 func TestImportChecksAllLinesFirst(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	if added, err := c.importLines(paidLine("w", 1, 1) + "\n" + paidLine("v", 1, 9) + paidLine("w", 2, 2)); added != 3 || err != nil {
 		t.Fatalf("%d events were added (%v)", added, err)
@@ -94,6 +96,7 @@ func (c *cluster) moveToNewBroker() {
 }
 
 func TestImportRestoresDeduplication(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	entity := newAccounts(Account.Deposited).Command(func(_ Account, d *eventsource.Decision, _ Pay) error {
 		return d.Record(Deposited{100}, Deposited{200})
@@ -135,6 +138,7 @@ func TestImportRestoresDeduplication(t *testing.T) {
 
 // TestCallsSurviveSavepointsAndAreNotReplayed follows the advice to use a savepoint.
 func TestImportThatWouldLosePendingWorkIsRefused(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	entity := new(payments).entity()
 	diary, stop := c.start(entity)
@@ -174,6 +178,7 @@ func (r *interrupting) Seek(offset int64, whence int) (int64, error) {
 }
 
 func TestAppWaitsForTheEndOfAnImport(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	lines := paidLine("w", 1, 1) + paidLine("w", 2, 2)
 	ctx, cancel := context.WithCancel(c.ctx)
@@ -191,6 +196,7 @@ func TestAppWaitsForTheEndOfAnImport(t *testing.T) {
 }
 
 func TestStrayRecordsChangeNoEvent(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	client, stop := c.start(plainWallets())
 	c.pay(client, 1, Paid{1})

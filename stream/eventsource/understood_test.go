@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -103,6 +104,7 @@ func TestDecidedIDIsNeverToldThatNothingHasChanged(t *testing.T) {
 }
 
 func TestRetryAfterARollbackGetsTheFirstOutcome(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	older := eventsource.New[Account]("accounts").Command(Account.Deposit).Event(Account.Deposited)
 	type Deposit struct {
@@ -163,6 +165,7 @@ func (c *cluster) expectNotUnderstood[S any](client *eventsource.Client[S], key 
 }
 
 func TestSendWaitsForAnOwnerThatUnderstands(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.config.StateDir = ""
 	older, oldBook := oldTrips()
@@ -188,6 +191,7 @@ func TestSendWaitsForAnOwnerThatUnderstands(t *testing.T) {
 }
 
 func TestFollowWaitsForTheCutoverThatAddsItsEntity(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.config.StateDir = ""
 	c.createTopic("notes-commands", nil)
@@ -220,6 +224,7 @@ func TestFollowWaitsForTheCutoverThatAddsItsEntity(t *testing.T) {
 }
 
 func TestRollingDeployLosesNoField(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	older, oldBook := oldTrips()
 	newer, newBook := newTrips()
@@ -259,6 +264,7 @@ func TestRollingDeployLosesNoField(t *testing.T) {
 }
 
 func TestOldOwnerStillGetsTheZerosThatItKnows(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	{
 		type Book struct {
@@ -286,6 +292,7 @@ func TestOldOwnerStillGetsTheZerosThatItKnows(t *testing.T) {
 
 // A caller's timed-out attempt and its retry can share a batch, and therefore their append time.
 func TestRefusedAttemptsInOneBatchStayRefused(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	older, _ := oldTrips()
 	newer, newBook := newTrips()
@@ -321,6 +328,7 @@ func TestRefusedAttemptsInOneBatchStayRefused(t *testing.T) {
 
 // If the two programs shared the tasks, the reaction would get the events of some keys, and miss later ones of others.
 func TestProgramWithANewReactionTakesOverAllKeysAtOnce(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	c.createTopic("saga-commands", nil)
 	c.createTopic("saga-replies", nil)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
@@ -185,6 +186,7 @@ func TestMistakesInUpgradesAndSelections(t *testing.T) {
 }
 
 func TestWithdrawnVersionLeavesNoStates(t *testing.T) {
+	slow.Extra(t)
 	folds := 0
 	build := func(version, factor int) *topology.Topology {
 		entity := wallets(func(e Paid) int { folds++; return factor * e.Amount }, eventsource.Version(version)).

@@ -25,6 +25,7 @@ var (
 // Whichever topics a wildcard deletes, an operator who follows the messages must end with all events and a correct
 // projection, and must have been told if pending work is lost.
 func TestAnySetOfDeletedTopicsIsRecovered(t *testing.T) {
+	slow.Extra(t)
 	all := slices.Concat(protectedTopics, unprotectedTopics)
 	deletions := [][]string{all, unprotectedTopics}
 	for seed := range slow.Rounds[uint64](0, 40) {

@@ -13,6 +13,8 @@ import (
 	"github.com/klauspost/compress/snappy"
 	writev2 "github.com/prometheus/client_golang/exp/api/remote/genproto/v2"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // nested encodes a protobuf field that holds a message or a string.
@@ -59,6 +61,7 @@ func bucketFields(n int) []byte {
 // Each request repeats something large for many small things, or is padded with things that compress to nothing. Allocations
 // stand in for CPU time.
 func TestWorkIsBounded(t *testing.T) {
+	slow.Extra(t)
 	emptyPoints := func(n int) []byte { return bytes.Repeat(nested(otlpPoints), n) }
 	many := attributesIn(otlpResourceAttributes, 900, "v")
 	tooMany := attributesIn(otlpResourceAttributes, 40_000, "")
@@ -146,6 +149,7 @@ func TestWorkIsBounded(t *testing.T) {
 
 // A collector on Kubernetes adds dozens of resource attributes, which become labels of every bucket.
 func TestHeavySenderIsAccepted(t *testing.T) {
+	slow.Extra(t)
 	var points []byte
 	for i := range 800 {
 		points = append(points, pointAt(1+i, bucketFields(50))...)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/sink"
 )
@@ -112,6 +113,7 @@ func TestForwardLosesOnlyRejectedSamples(t *testing.T) {
 }
 
 func TestSearchForRejectedSamplesIsLimited(t *testing.T) {
+	slow.Extra(t)
 	const samples = 5000
 	s := newStore(t, rejectBad)
 	began := time.Now()

@@ -30,6 +30,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/internal/security/certs"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/sink"
@@ -375,6 +376,7 @@ func TestOneHostCannotTakeAllMemory(t *testing.T) {
 }
 
 func TestLargeHonestRequest(t *testing.T) {
+	slow.Extra(t)
 	r, to := newReceiver(t, Config{})
 	var samples []rollup.Sample
 	for i := range 50_000 {

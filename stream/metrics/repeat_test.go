@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/rollup"
 	"github.com/leatlog/leat/topology/sink"
 )
@@ -66,6 +67,7 @@ func repeatTo(t *testing.T, has, batch []metric.Point) (missing, requests int, e
 }
 
 func TestRepeatedBatchIsCompletedWithFewRequests(t *testing.T) {
+	slow.Extra(t)
 	check := func(batch []metric.Point, stored, most int) {
 		if missing, requests, err := repeatTo(t, batch[:stored], batch); missing > 0 || requests > most || err != nil {
 			t.Errorf("the server had %d of %d samples, and lacks %d after %d requests: %v", stored, len(batch), missing, requests, err)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
@@ -12,6 +13,7 @@ import (
 
 // Each sender has late samples with the default settings, and none after following the advice of the problem late-samples.
 func TestAdviceForLateSamples(t *testing.T) {
+	slow.Extra(t)
 	for name, c := range map[string]struct {
 		advice rollup.Config
 		// sent maps the second at which a sample arrives to the sample's own second.

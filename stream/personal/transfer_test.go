@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 )
@@ -110,6 +111,7 @@ func TestStaleCopyIsRefusedAfterATotalDeletion(t *testing.T) {
 }
 
 func TestNewestRecordsAreRecoveredAfterABrokerRestore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	dir, backup := t.TempDir(), t.TempDir()
 	b := brokertest.Start(t, brokertest.Dir(dir), brokertest.Set("node.id", "1")) // the ID keeps it a single broker

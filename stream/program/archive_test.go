@@ -153,6 +153,7 @@ func (c *recorded) runUntilAdvice(target sink.Target[string, string], advice str
 
 // The directory keeps its name and its finished files, as if it had been copied to a new disk without ".open".
 func TestArchiveWithoutItsPositionsRepeatsNothing(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	dir := t.TempDir()
 	private, original := filepath.Join(dir, ".open"), filepath.Join(t.TempDir(), ".open")
@@ -356,6 +357,7 @@ func (c *recorded) copyWhileArchiving(dir, duplicate string) {
 
 // Teams copy the whole archive while the app runs, and again after the move, although they should leave out ".open".
 func TestArchiveMovesToItsOutdatedCopy(t *testing.T) {
+	slow.Extra(t)
 	for name, beforeTheMove := range map[string]func(c *recorded, first, second string){
 		"as it is":     func(*recorded, string, string) {},
 		"copied twice": (*recorded).copyOver,
@@ -383,6 +385,7 @@ func TestArchiveMovesToItsOutdatedCopy(t *testing.T) {
 
 // The copy's ".open" still names a record that the first directory has since finished.
 func TestOutdatedCopyIsCopiedBackAtARollback(t *testing.T) {
+	slow.Extra(t)
 	for name, copyBack := range map[string]func(c *recorded, from, to string){
 		"beside the checkpoint": (*recorded).copyOver,
 		"over the checkpoint, as on S3": func(c *recorded, from, to string) {
@@ -406,6 +409,7 @@ func TestOutdatedCopyIsCopiedBackAtARollback(t *testing.T) {
 }
 
 func TestOutdatedCopyIsIgnoredAfterAReset(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	first, second := t.TempDir(), t.TempDir()
 	c.copyWhileArchiving(first, second)
@@ -420,6 +424,7 @@ func TestOutdatedCopyIsIgnoredAfterAReset(t *testing.T) {
 }
 
 func TestSavepointFromBeforeAMoveIsRestored(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	first, second := t.TempDir(), t.TempDir()
 	savepoint := t.TempDir()
@@ -438,6 +443,7 @@ func TestSavepointFromBeforeAMoveIsRestored(t *testing.T) {
 
 // The directory has its latest files, but ".open" comes from a backup, or from the first of two copies.
 func TestArchiveWithOutdatedPositionsRepeatsNothing(t *testing.T) {
+	slow.Extra(t)
 	for name, test := range map[string]struct {
 		keepsLatest bool // whether the latest checkpoint remains beside the outdated one
 		advice      string
@@ -479,6 +485,7 @@ func TestArchiveWithOutdatedPositionsRepeatsNothing(t *testing.T) {
 }
 
 func TestRenamedDirectoryIsFinishedAfterAKill(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	first, second := t.TempDir(), filepath.Join(t.TempDir(), "second")
 	c.write("in", true, "1 a 1")
@@ -506,6 +513,7 @@ func (o opened) Position(ctx context.Context, p sink.Partition) (int64, error) {
 }
 
 func TestMoveIsRolledBackBeforeARecordArrives(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	first, second := t.TempDir(), t.TempDir()
 	c.write("in", true, "1 a 1")
@@ -540,6 +548,7 @@ func (o overtaken) Write(ctx context.Context, b sink.Batch[string, string]) erro
 }
 
 func TestRollbackFencesTheFirstBatchAfterAMove(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	first, second := t.TempDir(), t.TempDir()
 	c.write("in", true, "1 a 1")
@@ -556,6 +565,7 @@ func TestRollbackFencesTheFirstBatchAfterAMove(t *testing.T) {
 }
 
 func TestBatchInFlightAtAMoveIsArchivedOnce(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	first, second := t.TempDir(), t.TempDir()
 	c.write("in", true, "1 a 1")
@@ -574,6 +584,7 @@ type withoutLocation struct {
 }
 
 func TestArchiveDoesNotMoveInTheUpgradeFromV02(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	first, second := t.TempDir(), t.TempDir()
 	c.write("in", true, "1 a 1")
@@ -593,6 +604,7 @@ func TestArchiveDoesNotMoveInTheUpgradeFromV02(t *testing.T) {
 }
 
 func TestArchiveMovesOnFromALocationThatIsGone(t *testing.T) {
+	slow.Extra(t)
 	for name, replace := range map[string]func(first, second string) error{
 		"unreadable": func(first, second string) error {
 			return errors.Join(os.Symlink(first, first), os.RemoveAll(second)) // a loop, which not even root can read
@@ -623,6 +635,7 @@ func TestArchiveMovesOnFromALocationThatIsGone(t *testing.T) {
 }
 
 func TestArchiveGoesBackFromParquetAfterAKill(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	dir := t.TempDir()
 	c.write("in", true, "1 a 1")

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	model "github.com/prometheus/client_model/go"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 )
@@ -51,6 +52,7 @@ func TestBackUpAndRestoreAProgram(t *testing.T) {
 }
 
 func TestAProgramExportsItsBackupsMetrics(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	var metrics prometheus.Gatherer
 	check := program.Configure(func(c *stream.Config) {

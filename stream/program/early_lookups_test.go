@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -16,6 +17,7 @@ import (
 
 // A table imported today matches no old order. Each kind of join warns about that, and the warning's remedy works.
 func TestTableImportedTodayNeedsLoadFirst(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	check := func(err error) {
 		t.Helper()

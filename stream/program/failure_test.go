@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -12,6 +13,7 @@ import (
 
 // A part can notice the end of the app before Run has returned the reason. The user must get the reason.
 func TestErrorOfTheAppComesFirst(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	broken := errors.New("broken")
 	top := topology.New()

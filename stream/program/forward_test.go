@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -133,6 +134,7 @@ func (c *voteCounter) vote(ctx context.Context, n int64) {
 }
 
 func TestRequestsFlowThroughAHandover(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	leaving := startVoteCounter[int64](t, b.Addr(), 1)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -22,6 +23,7 @@ type sale struct {
 }
 
 func TestLoad(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	sums := topology.NewTopic("sums", serde.String, serde.Int64, topology.Compacted())
 	dir := t.TempDir() // all runs share their data, and these short files fail before their first checkpoint

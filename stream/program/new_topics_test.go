@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
@@ -62,6 +63,7 @@ func laggingCluster(t *testing.T, denials int) string {
 }
 
 func TestStartWithTopicsThatBrokersDoNotKnowYet(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, create := range []string{"--create-topics=true", "--create-topics=false"} {
 		out, err := run(t, "to be", withStdin(countWords()), []string{"--bootstrap", laggingCluster(t, 5), "--data-dir", t.TempDir(), create})

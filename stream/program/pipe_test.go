@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 )
 
 func TestResultsArePrintedWhileThePipeIsOpen(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	top := topology.New()
 	typed := fromStdin(top)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -77,6 +78,7 @@ func (p *probed) is(path string) bool {
 
 // Kubernetes stops the old process only when the new one is ready, and the new one gets tasks only when the old one has stopped.
 func TestAWaitingProcessIsReady(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	old := startProbed(t, countWords(), b.Addr())
@@ -112,6 +114,7 @@ func TestAProgramIsLiveWithoutItsCluster(t *testing.T) {
 }
 
 func TestNoPageIsMissingDuringTheStart(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	appRuns, connected := make(chan struct{}), make(chan struct{})
@@ -145,6 +148,7 @@ func TestNoPageIsMissingDuringTheStart(t *testing.T) {
 
 // A function passed to program.Go doesn't signal when it has registered its handlers.
 func TestAPartOfGoMayAddPages(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	old := startProbed(t, countWords(), b.Addr())
@@ -168,6 +172,7 @@ func TestAPartOfGoMayAddPages(t *testing.T) {
 }
 
 func TestAProgramThatStopsAnswersItsOpenRequests(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0"))
 	arrived := make(chan string)
@@ -204,6 +209,7 @@ func TestAProgramThatStopsAnswersItsOpenRequests(t *testing.T) {
 }
 
 func TestAProgramThatStopsEndsItsEventStreamsFirst(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk(), brokertest.Set("group.initial.rebalance.delay.ms", "0"))
 	streaming, began := context.WithCancel(t.Context())

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/maintenance"
 	"github.com/leatlog/leat/stream/program"
@@ -88,6 +89,7 @@ func TestFilter(t *testing.T) {
 
 // A program ends when it is interrupted, although its input stays open. Like other filters, it then fails.
 func TestInterruptedInput(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	input, w := io.Pipe()
 	defer w.Close()
@@ -149,6 +151,7 @@ func TestDataDir(t *testing.T) {
 
 // A program with another topology starts at once, although the session of the last run has not ended.
 func TestChangedTopology(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	dir := []string{"--data-dir=" + t.TempDir()}
 	longSession := program.Configure(func(c *stream.Config) { c.SessionTimeout = 10 * time.Minute })
@@ -164,6 +167,7 @@ func TestChangedTopology(t *testing.T) {
 }
 
 func TestMissingTopics(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	arguments := []string{"--bootstrap", b.Addr(), "--data-dir", t.TempDir()}
@@ -353,6 +357,7 @@ func TestChangedProgramNeedsNoOption(t *testing.T) {
 }
 
 func TestResetComesLast(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -76,6 +77,7 @@ type databaseTable struct {
 func (d databaseTable) Destination() string { return d.name }
 
 func TestRedirectedSinkReceivesAllRows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	var rows, events sinktest.Target[string, string]
 	writing := func(sink, table string) appVersion {
@@ -93,6 +95,7 @@ func TestRedirectedSinkReceivesAllRows(t *testing.T) {
 }
 
 func TestResetChecksTheTypesOfPermanentStores(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	type before struct{ Item string }
 	type after struct{ Product string }

@@ -186,6 +186,7 @@ func disordered(random *rand.Rand, from, to int) (records []string) {
 
 // The same program never differs, wherever the range begins and ends and the deployed app has stopped.
 func TestReplayOfTheSameProgram(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, topic := range []string{"a", "b", "rows"} {
@@ -274,6 +275,7 @@ func TestReplayOfARecordThatWaitsForItsCall(t *testing.T) {
 }
 
 func TestReplayOfARowWhoseDeletionIsUnprocessed(t *testing.T) {
+	slow.Extra(t)
 	without := func(value string) *topology.Topology {
 		t := topology.New()
 		t.From(text("in")).ToTable("rows").Filter(func(v string) bool { return v != value }).
@@ -290,6 +292,7 @@ func TestReplayOfARowWhoseDeletionIsUnprocessed(t *testing.T) {
 
 // The unprocessed record is from second 21, but its result is dated before that.
 func TestBackdatedResultOfUnprocessedInputIsNoDifference(t *testing.T) {
+	slow.Extra(t)
 	backdating := func() *topology.Topology {
 		top := topology.New()
 		out := topology.NewOutput("backdated", serde.String, serde.String)
@@ -311,6 +314,7 @@ func TestBackdatedResultOfUnprocessedInputIsNoDifference(t *testing.T) {
 }
 
 func TestReplayAfterRetention(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	app := func() *topology.Topology {
 		t := topology.New()
@@ -330,6 +334,7 @@ func TestReplayAfterRetention(t *testing.T) {
 }
 
 func TestReplayOfAnAppThatReadsItsOutput(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	app := func(through, suffix string) *topology.Topology {
 		t := topology.New()
@@ -347,6 +352,7 @@ func TestReplayOfAnAppThatReadsItsOutput(t *testing.T) {
 }
 
 func TestReplayLoadsTablesAsTheDeployedAppDid(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	app := func() *topology.Topology {
 		t := topology.New()
@@ -458,6 +464,7 @@ func init() {
 }
 
 func TestReplayExitStatus(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	c.write("in", true, "10 a x")
 	c.deploy(copying(strings.Fields))
@@ -473,6 +480,7 @@ func TestReplayExitStatus(t *testing.T) {
 
 // The app has never met the batches.
 func TestReplaySkipsOnlyWhatTheAppMay(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t, brokertest.Set("batch.validation.enable", "false"))
 	ctx := t.Context()
 	partition := client.PartitionOf([]byte("a"), 2)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -18,6 +19,7 @@ import (
 
 // A program with its own broker also adds partitions to its input. The option can stay.
 func TestRescale(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	dir := t.TempDir()
 	if _, err := run(t, "", withStdin(countWords()), []string{"--rescale", "4", "--reset"}); err == nil || !strings.Contains(err.Error(), "leave out --reset") {

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/program"
@@ -39,6 +40,7 @@ func (h hook) Read(context.Context, []byte, source.Output[string, string]) error
 }
 
 func TestFailuresKeepTheirURLsSecret(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	type record = topology.Record[string, string]
 	type Notify struct{}

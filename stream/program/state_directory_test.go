@@ -6,11 +6,13 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/backups"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 )
 
 func TestTheStateDirectoryFollowsTheClusterAndNotItsAddress(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	data := t.TempDir()
 	stateDirWith := func(bootstrap ...string) (dir string) {

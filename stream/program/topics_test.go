@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -62,6 +63,7 @@ func TestTopicsOfHandlers(t *testing.T) {
 }
 
 func TestExistingTopicWithOtherSettingsIsLogged(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	dir := t.TempDir()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
@@ -35,6 +36,7 @@ func (c *recorded) results(topic topology.Topic[string, string]) (final, provisi
 
 // The payments stop after the first second. Their partitions must hold back neither the join, nor the windows behind a repartition.
 func TestUntilEndPassesQuietPartitions(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	target := new(sinktest.Target[string, string])
 	unpaidPerMinute := func() *topology.Topology {
@@ -86,6 +88,7 @@ func (o onText) Write(p []byte) (int, error) {
 }
 
 func TestUntilEndNamesAnOpenTransactionAndFailsIfStopped(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	c.write("in", true, "1 a x")
 	producer, err := c.client.NewProducer(t.Context(), client.ProducerConfig{TransactionalID: "open", TransactionTimeout: 10 * time.Minute})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/program"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -17,6 +18,7 @@ import (
 // The last window is printed although nothing closes it, and a second run continues it. So is the day that sums up
 // the hours behind another repartition. Most partitions stay empty.
 func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	dir := t.TempDir()
 	run := func(input string, want ...string) {

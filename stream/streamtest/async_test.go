@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 )
 
@@ -57,6 +58,7 @@ func TestAsyncTimeoutFailsTheTask(t *testing.T) {
 }
 
 func TestAsyncAgainstModel(t *testing.T) {
+	slow.Extra(t)
 	var fails func() bool
 	build := func() *topology.Topology {
 		return asyncEvents(func(context.Context, string) error {

@@ -8,6 +8,7 @@ import (
 	"time"
 	_ "time/tzdata"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -54,6 +55,7 @@ func finalCounts(d *streamtest.Driver) map[topology.WindowedKey[string]]int64 {
 }
 
 func TestCalendarWindowsAgainstBatch(t *testing.T) {
+	slow.Extra(t)
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
 		t.Fatal(err)

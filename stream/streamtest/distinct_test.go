@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -51,6 +52,7 @@ func TestDistinctSkipsInvalidKeys(t *testing.T) {
 }
 
 func TestDistinctAgainstModel(t *testing.T) {
+	slow.Extra(t)
 	compareWithBatch(t, distinctEvents, func(s *scenario, random *rand.Rand, disturb func()) map[string][]string {
 		want := map[string][]string{}
 		until := map[string]int{}

@@ -72,6 +72,7 @@ func runEnder(d *streamtest.Driver) func() (final, provisional []string) {
 
 // Runs that each end their input have the same final results together as one run. The last one also has the same provisional ones.
 func TestEndsOfTheInputChangeNoFinalResult(t *testing.T) {
+	slow.Extra(t)
 	slow.Checks(t, 10, 100)
 	rapid.Check(t, func(rt *rapid.T) {
 		whole := streamtest.New(t, holdingBack(), streamtest.Partitions(1))

@@ -138,6 +138,7 @@ func (c graceCase) results(t *testing.T, d *streamtest.Driver) map[string]string
 // The program is deployed with another grace after every few records. The results must be those of a program with a very long grace,
 // which gets only the records that were in time. A record is not in time if any grace so far has closed its window.
 func TestTheGraceChanges(t *testing.T) {
+	slow.Extra(t)
 	for name, c := range graceCases() {
 		t.Run(name, func(t *testing.T) {
 			for seed := range slow.Size[uint64](1, 3) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 )
@@ -14,6 +15,7 @@ import (
 // If records arrive within the idle time, pauses change only when results appear. The batch gets the same records
 // at once, and then one that closes all windows.
 func TestIdleWindowsAgainstBatch(t *testing.T) {
+	slow.Extra(t)
 	const s = time.Second
 	for _, w := range []topology.Windows{
 		topology.Tumbling(20 * s), topology.Hopping(20*s, 5*s), topology.Session(8 * s), topology.Sliding(8 * s), topology.Days(time.UTC),

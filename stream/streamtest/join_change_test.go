@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -108,6 +109,7 @@ func TestCorrectedWindowAppliesOnceItIsCovered(t *testing.T) {
 }
 
 func TestNoRecordGetsResultsThatExcludeEachOther(t *testing.T) {
+	slow.Extra(t)
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		kinds := []string{"inner", "left", "outer"}[seed%2:]

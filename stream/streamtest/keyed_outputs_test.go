@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/testenv/memcluster"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -311,6 +312,7 @@ func TestSurveyIsRepeatedAfterACrash(t *testing.T) {
 
 // The survey takes many time slices. It begins with shop a's session, which then grows and so comes up again at the end.
 func TestGrowingSessionDoesNotShareItsRow(t *testing.T) {
+	slow.Extra(t)
 	program := func(least int64, opts ...topology.Option) *topology.Topology {
 		top := topology.New()
 		visits := top.From(shopSales).GroupByKey().Window(topology.Session(24 * time.Hour)).Count("visits")

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 )
@@ -62,6 +63,7 @@ func (j editedJoin) edited(random *rand.Rand) editedJoin {
 }
 
 func TestWindowsCountEachResultAfterAnyEditOfAJoin(t *testing.T) {
+	slow.Extra(t)
 	seeds := []uint64{499, 1508, 1776} // these raise the grace of a rebuilt join
 	for seed := range uint64(130) {
 		seeds = append(seeds, seed)

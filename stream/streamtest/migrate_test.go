@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -203,6 +204,7 @@ func (p paymentDeploy) run(t *testing.T, unit int64, migration topology.SerdeOpt
 
 // After a migration from euros to cents, each operator gives the results of a program that has always counted in cents.
 func TestMigrationOfEachOperator(t *testing.T) {
+	slow.Extra(t)
 	for name, keeper := range keepers {
 		for _, underWay := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", under way ", underWay), func(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
 )
@@ -37,6 +38,7 @@ func prepaid() *topology.Topology {
 }
 
 func TestProcessPairAgainstModel(t *testing.T) {
+	slow.Extra(t)
 	compareWithBatch(t, prepaid, func(s *scenario, random *rand.Rand, disturb func()) map[string][]string {
 		credits := s.Driver.Input(creditsTopic)
 		left := map[string]int64{}

@@ -86,6 +86,7 @@ func (m *timerModel) fireBefore(limit int64) {
 
 // TestTimersAgainstAModel sets, replaces and cancels timers, with crashes, live and as a backlog.
 func TestTimersAgainstAModel(t *testing.T) {
+	slow.Extra(t)
 	for seed := range slow.Rounds[uint64](6, 60) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		wall := seed%3 == 0

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -37,6 +38,7 @@ func expiringCounts(ttl ...topology.TableOption) *topology.Topology {
 }
 
 func TestTTLAgainstBatch(t *testing.T) {
+	slow.Extra(t)
 	const ttl = 20
 	for name, opts := range map[string][]topology.TableOption{"event": {topology.TTL(ttl * time.Second)}, "wall": {topology.TTL(ttl * time.Second), topology.WallClock(0)}} {
 		trials(t, name, expiringCounts(opts...), func(t *testing.T, r trial) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 )
@@ -87,6 +88,7 @@ func TestWaitingJoinCountsUnreadRecords(t *testing.T) {
 }
 
 func TestWaitingJoinAgainstModel(t *testing.T) {
+	slow.Extra(t)
 	compareWithBatch(t, waitingJoin, func(s *scenario, random *rand.Rand, disturb func()) map[string][]string {
 		rows := s.Driver.Input(rowsTopic)
 		rowAt := map[string]int{}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 const firstScrape = 1_800_000_000_000
@@ -47,6 +48,7 @@ func memoryInUse() runtime.MemStats {
 // TestBytesPerCounter has the same counters as the benchmarks named rollup-memory. It measures the process's heap, so it must
 // not run in parallel with other tests.
 func TestBytesPerCounter(t *testing.T) {
+	slow.Extra(t)
 	const pages, scrapes = 300, 14
 	const counters = pages * pageSize
 	for name, kind := range map[string]struct{ initial, growth, spread, mostLive, mostAllocated int }{

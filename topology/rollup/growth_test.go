@@ -183,6 +183,7 @@ func TestJobsThatRepeatTheirValuesLoseNothing(t *testing.T) {
 
 // A busy server scrapes late now and then, so the next sample comes early. That must not make one sender look like two.
 func TestUnpunctualSendersLoseNothing(t *testing.T) {
+	slow.Extra(t)
 	for name, sender := range map[string]struct {
 		// delay is the maximum scrape delay, as a fraction of the interval. next returns a scrape's value.
 		delay float64
@@ -344,6 +345,7 @@ func generateSender(random *rand.Rand, name string) (s generatedSender) {
 }
 
 func TestTotalsGrowLikeTheirCounters(t *testing.T) {
+	slow.Extra(t)
 	for seed := range uint64(seeds(t, 4)) {
 		random := rand.New(rand.NewPCG(seed, 51))
 		rule := rollup.Rule{Name: "r", Match: "x", Every: seconds(60, 300), Outputs: []rollup.Output{rollup.Total}}

@@ -252,6 +252,7 @@ func modelResults(series [][]metric.Point, rules []rollup.Rule) map[modelKey]flo
 
 // TestEqualsTheDefinition runs the same log live, with crashes and edits of the rules, and as a backlog.
 func TestEqualsTheDefinition(t *testing.T) {
+	slow.Extra(t)
 	for seed := range uint64(seeds(t, 3)) {
 		random := rand.New(rand.NewPCG(seed, 38))
 		series := modelSeries(random)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology/rollup"
 )
@@ -121,6 +122,7 @@ func deltas(series string, first, last, step float64) []metric.Point {
 }
 
 func TestIrregularSeries(t *testing.T) {
+	slow.Extra(t)
 	type input = [][]metric.Point
 	const x, peer = "x_sum,i=a", "x_sum,i=b"
 	restarted := []metric.Point{started(point(x, 260, 200), 240), started(point(x, 290, 500), 240)}
@@ -304,6 +306,7 @@ func (j steadyJob) highestRate(start, end int) float64 {
 }
 
 func TestSteadyCountersHaveTheTrueRate(t *testing.T) {
+	slow.Extra(t)
 	type window struct {
 		job        string
 		start, end int

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology/rollup"
 )
@@ -240,6 +241,7 @@ const erraticSenders = 16
 // A live run with crashes must equal a replay in which each collector finishes before the next one starts. In both, each sample is
 // either in its window or reported, and the totals have all growth.
 func TestReplayRepeatsWhatWasLate(t *testing.T) {
+	slow.Extra(t)
 	config := byJob(rollup.Count, rollup.Series, rollup.Total)
 	config.Rules[0].Every = seconds(20)
 	for seed := range uint64(seeds(t, 4)) {

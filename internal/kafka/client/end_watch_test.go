@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // watchNewTopic creates a topic with one partition, and returns a watch whose sessions are open.
@@ -40,6 +41,7 @@ func resetWatch(t *testing.T, c *client.Client, w *client.EndWatch, name string)
 }
 
 func TestEndWatch(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c, err := client.New(client.Config{Bootstrap: brokertest.StartCluster(t, 3, brokertest.InMemoryDisk()).Addrs()})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/kafka/record"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 func TestBatchOfTinyRecordsIsDecodedInParts(t *testing.T) {
@@ -36,6 +37,7 @@ func TestBatchOfTinyRecordsIsDecodedInParts(t *testing.T) {
 }
 
 func TestLargeBatchIsDecodedWithinTheRoom(t *testing.T) {
+	slow.Extra(t)
 	const room, from = 64 << 10, 7
 	noise := make([]byte, 20_000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)

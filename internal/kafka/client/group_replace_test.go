@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 func TestReplacingTheLastMemberSkipsTheInitialDelay(t *testing.T) {
@@ -94,6 +95,7 @@ func TestStaticMemberThatMissesARebalanceLosesItsPartitions(t *testing.T) {
 }
 
 func TestLeaderKeepsItsSessionWhileItAssigns(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.Set("group.min.session.timeout.ms", "100"))
 	c, err := client.New(client.Config{Bootstrap: []string{b.Addr()}})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 const frozenAddress = "frozen:9092"
@@ -87,6 +88,7 @@ func (f *frozenCluster) connect(t *testing.T, bootstrap ...string) *client.Clien
 }
 
 func TestFrozenBrokerIsAvoidedOnceTheClusterDropsIt(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	f := startFrozenCluster(t)
 	c := f.connect(t, f.healthy, frozenAddress)
@@ -136,6 +138,7 @@ func TestOnlyKnownBrokerIsAwaited(t *testing.T) {
 }
 
 func TestOnlyAnUnansweredBrokerIsSilent(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	f := startFrozenCluster(t)
 	c := f.connect(t, f.healthy)

@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // While brokers are down, they refuse connections or do not answer. The latter is a timeout, but not that of the
 // caller. Both ended apps in the past.
 func TestRequestsAreMadeAgainWhileBrokersAreAway(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	topic := newTopic(t, connect(t, nil), 1, nil)
 	for _, ask := range []struct {

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 func id(n int) UUID {
@@ -75,6 +77,7 @@ func TestTypeStandsAnywhere(t *testing.T) {
 // TestBothWaysOfDecodingAgree damages each byte of an entry and compares the fast and the thorough
 // way of decoding it.
 func TestBothWaysOfDecodingAgree(t *testing.T) {
+	slow.Extra(t)
 	value := Encode(sample())
 	check := func(value []byte) (both bool) {
 		var head header

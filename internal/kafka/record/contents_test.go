@@ -12,6 +12,8 @@ import (
 
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // Whatever CheckRecords accepts, an iterator must read with the same result.
@@ -79,6 +81,7 @@ func checkContents(b Batch, buffer []byte) (err error) {
 }
 
 func TestUnpack(t *testing.T) {
+	slow.Extra(t)
 	buffer := make([]byte, 2<<20)
 	for _, codec := range codecs {
 		b := events(codec, 9000) // the last offset deltas have three bytes

@@ -12,6 +12,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // streamed writes plain to a compressor in pieces, and flushes it after each.
@@ -86,6 +88,7 @@ func formsOf(t testing.TB, plain []byte) []packedForm {
 }
 
 func TestDecompressReadsEveryForm(t *testing.T) {
+	slow.Extra(t)
 	noise := make([]byte, 1<<20+1000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	for name, plain := range map[string][]byte{

@@ -202,6 +202,7 @@ func TestLengthBombs(t *testing.T) {
 
 // TestBudget decodes the largest allowed requests with the smallest elements.
 func TestBudget(t *testing.T) {
+	slow.Extra(t)
 	table := allVersions(t)
 	request := kmsg.NewPtrMetadataRequest()
 	request.SetVersion(9)

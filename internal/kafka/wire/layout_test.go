@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // stateValue is the common interface of the values of state records in kmsg.
@@ -84,6 +86,7 @@ func TestLayoutsMatchKmsg(t *testing.T) {
 
 // TestLayoutsAllowWhatALogTakes checks that every value that fits into a log can be read again.
 func TestLayoutsAllowWhatALogTakes(t *testing.T) {
+	slow.Extra(t)
 	v := kmsg.NewTxnMetadataValue()
 	v.Version = 1
 	for i := range 200_000 {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 )
 
@@ -110,6 +111,7 @@ fastavro.schemaless_writer(sys.stdout.buffer, schema, {"x": ("bank.Withdrawn", e
 
 // Each array has 64 KB of items that take one byte each.
 func TestMemoryFollowsTheSizeOfTheData(t *testing.T) {
+	slow.Extra(t)
 	const items = 64 << 10
 	data := append(binary.AppendVarint(nil, items), make([]byte, items+1)...)
 	nested := `"int"`

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/tool/cli"
 	"github.com/leatlog/leat/internal/tool/inspect"
 	"github.com/leatlog/leat/stream"
@@ -119,6 +120,7 @@ func TestConsume(t *testing.T) {
 }
 
 func TestLogDump(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := serve(t, compacted("corpus"))
 	for p, l := range c.logs {
@@ -144,6 +146,7 @@ func TestLogDump(t *testing.T) {
 }
 
 func TestConsole(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := serve(t, compacted("corpus"))
 	top := topology.New()
@@ -188,6 +191,7 @@ func TestConsole(t *testing.T) {
 }
 
 func TestSearchByTime(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := serve(t, compacted("corpus"))
 	for p, l := range c.logs {
@@ -212,6 +216,7 @@ func TestSearchByTime(t *testing.T) {
 
 // Compaction leaves one record of each key, whoever has written the others.
 func TestCompaction(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := serve(t, compacted("corpus", "segment.ms", "1", "min.cleanable.dirty.ratio", "0"))
 	await.True(t, "each key has one record", func() bool {
@@ -235,6 +240,7 @@ func TestCompaction(t *testing.T) {
 }
 
 func TestAppAndReplay(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := serve(t, compacted("corpus"))
 	hash := func(value []byte) string { return fmt.Sprintf("%x", sha256.Sum256(value)) }
@@ -293,6 +299,7 @@ func (c *cluster) lendOffsets(app, input string) {
 }
 
 func TestGlobalTableAndRestore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := serve(t, compacted("corpus"), compacted("app-rows-changelog"))
 	must(t, c.client.CreateTopics(t.Context(), client.NewTopic{Name: "in", Partitions: int32(len(c.logs)), Replication: 1},

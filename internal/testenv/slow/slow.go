@@ -31,7 +31,8 @@ func Test(t testing.TB) {
 	}
 }
 
-// Extra skips a test in the quick suite only. Use it for a further end-to-end test of a feature that already has a quick one.
+// Extra skips a test in the quick suite only. Use it for a further end-to-end test of a feature that already has a quick one,
+// or for another test that costs a large part of a second.
 //
 // Unlike with [Test], the test still runs if -run selects it, and in every run with the race detector.
 func Extra(t testing.TB) {
@@ -44,6 +45,18 @@ func Extra(t testing.TB) {
 // Thorough reports whether [Extra] tests run. Use it to add cases or rounds to a quick test.
 func Thorough() bool {
 	return Enabled() || detectsRaces || flag.Lookup("test.run").Value.String() != ""
+}
+
+// Sample returns all cases if [Thorough] is true, and otherwise at most n cases that are spread evenly, starting with the first.
+func Sample[T any](n int, cases []T) []T {
+	if Thorough() || len(cases) <= n {
+		return cases
+	}
+	sample := make([]T, n)
+	for i := range sample {
+		sample[i] = cases[i*len(cases)/n]
+	}
+	return sample
 }
 
 // FullSize reports whether LEAT_TEST_FULL_SIZE is set. Use it in a test that has both an ordinary size and a size that

@@ -34,6 +34,7 @@ func newOutageCluster(t *testing.T, offsetReplicas int) (r *replicated, groupOn 
 }
 
 func TestInspectionWithOfflinePartitions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r, groupOn := newOutageCluster(t, 1)
 	r.cluster.Node(0).Stop()

@@ -110,6 +110,7 @@ func (r *replicated) wantRecords(want string) {
 }
 
 func TestPartitionVerifyRepairsTheLeader(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := newReplicated(t, 3)
 	const records = "the first order\nthe second order\n"

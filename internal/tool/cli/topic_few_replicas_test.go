@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/broker/brokertest"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 func TestTopicCommandsWarnAboutFewReplicas(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	cluster := brokertest.StartCluster(t, 3)
 	l := leatAt(t, strings.Join(cluster.Addrs(), ","))

@@ -135,6 +135,7 @@ func TestOldWatermarkIsShownAsADate(t *testing.T) {
 }
 
 func TestAppNamesThePartitionThatHoldsBackAWatermark(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	a := newFixture(t).newRevenue("out")
 	a.start()
@@ -168,6 +169,7 @@ func TestAppShowsTheProgressOfCatchingUp(t *testing.T) {
 }
 
 func TestInternalTopicsAppearUnderTheirApp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	a := newFixture(t).newRevenue("out")
 	a.topic("revenue-of-users-changelog", 1) // only its name looks internal

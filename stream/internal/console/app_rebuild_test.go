@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
@@ -84,6 +85,7 @@ func TestRunningAppShowsWhatItsLastDeployRebuilt(t *testing.T) {
 }
 
 func TestAnotherVersionIsShownApart(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	f := newFixture(t)
 	f.topic("sales", 1)

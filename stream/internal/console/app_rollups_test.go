@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
@@ -151,6 +152,7 @@ func TestRuleToCopyHasAnyName(t *testing.T) {
 }
 
 func TestSuggestionsForCommonExporters(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const (
 		node     = "job=node-exporter instance=node-$i pod=node-exporter-$i "

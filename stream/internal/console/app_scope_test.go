@@ -12,11 +12,13 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // No ACL says what a super user's app may read, but its own console knows the program.
 func TestSuperUsersAppSeesItsOwnDeadLetters(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	a := newFixture(t, brokertest.Set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
 		brokertest.Set("super.users", "User:ANONYMOUS")).newRevenue("payouts")

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/health/apphealth"
 	"github.com/leatlog/leat/stream/internal/health/status"
@@ -79,6 +80,7 @@ func TestACLsGuardTheRecordsOfApps(t *testing.T) {
 }
 
 func TestExcludedTopicsHideApps(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	a := newFixture(t).newRevenue("secret-payouts")
 	a.start()
@@ -142,6 +144,7 @@ func TestFailingStateWithoutAFailure(t *testing.T) {
 }
 
 func TestMembersOfAppsAreNotTrusted(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	a := newFixture(t).newRevenue("out")
 	a.start()
@@ -165,6 +168,7 @@ func TestMembersOfAppsAreNotTrusted(t *testing.T) {
 }
 
 func TestOverviewAndSearchShowApps(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	a := newFixture(t).newRevenue("out")
 	a.sell("Atlantis", "EUR", time.Now())

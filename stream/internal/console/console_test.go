@@ -93,6 +93,7 @@ func TestResetCommitsOnlyItsPreview(t *testing.T) {
 }
 
 func TestGroupsCanHaveAnyName(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	f := newFixture(t)
 	f.topic("t", 1)

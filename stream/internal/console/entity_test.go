@@ -106,6 +106,7 @@ func (s *shopApp) awaitSteps(correlation, want string) (d sagaData) {
 
 // Two processes share the partitions, so one has to ask the other.
 func TestPagesOfEntities(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newFixture(t).newShop()
 	s.run("shop", shopTopology())
@@ -217,6 +218,7 @@ func TestDiscardingWhatWaits(t *testing.T) {
 
 // Anyone who may write commands chooses their types, ids and causes.
 func TestHostileCommandsInMetricsAndSagas(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newFixture(t).newShop()
 	registry := prometheus.NewRegistry()
@@ -257,6 +259,7 @@ func TestHostileCommandsInMetricsAndSagas(t *testing.T) {
 }
 
 func TestACLsGuardTheKeysOfEntities(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newFixture(t, brokertest.Set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
 		brokertest.Set("allow.everyone.if.no.acl.found", "true")).newShop()

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/internal/stringblock"
 )
 
@@ -82,6 +83,7 @@ func FuzzPlan(f *testing.F) {
 }
 
 func TestGeneratedTypes(t *testing.T) {
+	slow.Extra(t)
 	r := rand.New(rand.NewPCG(3, 4))
 	var inputs, decodings, encodings int
 	for n := range 2000 {

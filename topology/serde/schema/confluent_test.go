@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/internal/testenv/thirdparty"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -216,6 +217,7 @@ func exchangeWithPython(c *cluster, record bool) {
 }
 
 func TestRecordedConfluentPython(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	var recorded recording
 	text, err := os.ReadFile(recordingFile)

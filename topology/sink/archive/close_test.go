@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -138,6 +139,7 @@ func heapBytes() int64 {
 
 // 200 partitions have unfinished files of 128 KiB each, or 25 MiB in total. Then they all write at once to a slow bucket.
 func TestMemoryIsBoundedWithManyPartitions(t *testing.T) {
+	slow.Extra(t)
 	synctest.Test(t, func(t *testing.T) {
 		const partitions, limit = 200, 16 << 20
 		var delay atomic.Int64

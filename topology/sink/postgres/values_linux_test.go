@@ -116,6 +116,7 @@ var chosen = map[string][]value{
 }
 
 func TestValuesAreThoseOfAPlainStatement(t *testing.T) {
+	slow.Extra(t)
 	db := database(t)
 	db.Query(t, "CREATE EXTENSION ltree; CREATE TYPE mood AS ENUM ('good'); CREATE DOMAIN positive AS numeric(12,1) CHECK (VALUE > 0)")
 	conn, err := pgx.Connect(t.Context(), db.URL)

@@ -247,6 +247,7 @@ func TestSinkFollowsARecreatedTopic(t *testing.T) {
 }
 
 func TestSinkWritesAddedPartitions(t *testing.T) {
+	slow.Extra(t)
 	r := newRig(t)
 	to := &target{}
 	many := strings.Repeat("a", 10_001) // more than a batch

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -37,6 +38,7 @@ func (c outageConn) Write(request []byte) (int, error) {
 // The target stores half a batch and rejects the rest, so the sink reads its checkpoint again. If the app stops at that
 // moment, its last commit must not replace the checkpoint that it couldn't read.
 func TestStopWhileTheSinkReadsItsCheckpoint(t *testing.T) {
+	slow.Extra(t)
 	r := newRig(t)
 	var outage offsetOutage
 	dial := r.config.Dialer

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // Without evidence of unread lines, a missing file causes a warning but no problem.
@@ -99,6 +101,7 @@ func TestCorrectingAnUnreadFileIsNotALoss(t *testing.T) {
 
 // Each restart gives the missing files another hour, so an app that restarts often forgets them only when there are too many.
 func TestOnlyLogsThatHaveVanishedAreForgottenWithAWarning(t *testing.T) {
+	slow.Extra(t)
 	s := newScene(t)
 	const batch = maxAbsent/2 + 1
 	for round := range 3 {

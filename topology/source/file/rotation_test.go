@@ -15,6 +15,7 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/source"
 	"github.com/leatlog/leat/topology/source/sourcetest"
 )
@@ -163,6 +164,7 @@ func (s *scene) expect(want string) {
 
 // Each script runs once for every subset of the moments at which the source could look at the files.
 func TestRotationAtEveryStep(t *testing.T) {
+	slow.Extra(t)
 	for name, c := range map[string]struct{ script, want string }{
 		"rename":          {"add a.log 1,; mv a.log a.log.1; add a.log.1 2,; add a.log 3,; mv a.log.1 a.log.2; mv a.log a.log.1", "1 2 3"},
 		"compression":     {"add a.log 1,; add a.log 2,; mv a.log a.log.1; gzip a.log.1.gz 1,2,; rm a.log.1; add a.log 3,", "1 2 3"},

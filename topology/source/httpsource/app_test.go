@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -74,6 +75,7 @@ func (p picky) Decode(data []byte) (hook, error) {
 }
 
 func TestUnreadableRecordsAreRefusedUnlessAPolicyDropsThem(t *testing.T) {
+	slow.Extra(t)
 	top := topology.New()
 	read := func(name string, s *Source[string, hook], policy topology.ErrorPolicy) *topology.Table[string, hook] {
 		return top.FromSource(name, s, hookTime, topology.ValueSerde[hook](picky{serde.JSON[hook]()}), topology.OnError(policy),

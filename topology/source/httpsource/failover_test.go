@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -36,6 +37,7 @@ func startProcess(t *testing.T, config stream.Config) process {
 }
 
 func TestKeysSurviveFailedCommitsAndFailover(t *testing.T) {
+	slow.Extra(t)
 	config := startBroker(t)
 	processes := []process{startProcess(t, config), startProcess(t, config)}
 	sendToAll := func(numbers ...int) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/source"
 	"github.com/leatlog/leat/topology/source/sourcetest"
 )
@@ -150,6 +151,7 @@ func usedBytes(s *Source[string, click]) int64 {
 }
 
 func TestStalledUploadsGiveWay(t *testing.T) {
+	slow.Extra(t)
 	const limit = 1000
 	s := newSource(MaxBody(limit))
 	start(t, s)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sr/srfake"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -79,6 +80,7 @@ func (l *latest) get() map[string]string {
 
 // The source skips the first record, so offsets in its own topic differ from the original ones. Its first run doesn't ask for origins.
 func TestOriginNamesTheOriginalRecord(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	company, own := startCluster(t), startCluster(t)
 	u := company.create(t, 2)
@@ -115,6 +117,7 @@ func TestOriginNamesTheOriginalRecord(t *testing.T) {
 // TestBacklogGivesTheSameWindows reads partitions that each cover the same hours, have some late records, and don't follow
 // Kafka's partitioner. The event times are in the values, and the timestamps say nothing about them.
 func TestBacklogGivesTheSameWindows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	company, own := startCluster(t), startCluster(t)
 	u := company.create(t, 12)
@@ -150,6 +153,7 @@ func TestBacklogGivesTheSameWindows(t *testing.T) {
 // TestTimeHeaderOfAnotherApp reads what a Leat app has written from two partitions into one. The second partition's records
 // are an hour older, so they would be late without the time header.
 func TestTimeHeaderOfAnotherApp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	company := startCluster(t)
 	in := company.create(t, 2)
@@ -174,6 +178,7 @@ func TestTimeHeaderOfAnotherApp(t *testing.T) {
 }
 
 func TestAppFollowsAddedPartitions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	company, own := startCluster(t), startCluster(t)
 	u := company.create(t, 2)
@@ -211,6 +216,7 @@ func TestAppFollowsAddedPartitions(t *testing.T) {
 
 // TestJoin joins old orders with newer customers. The topics have different numbers of partitions, and the orders have a schema.
 func TestJoin(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	type Order struct{ Item string }
 	registry := srfake.New()

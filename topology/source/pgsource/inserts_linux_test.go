@@ -72,6 +72,7 @@ func (s *sharing) startOutbox(from []byte, notes map[string][]byte, opts ...pgso
 }
 
 func TestInserts(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const partitionedOutbox = `CREATE TABLE outbox (id int, v text) PARTITION BY RANGE (id);
 		CREATE TABLE old PARTITION OF outbox FOR VALUES FROM (0) TO (10); INSERT INTO outbox VALUES (1, 'a')`
@@ -147,6 +148,7 @@ func TestInsertsStopAtAGap(t *testing.T) {
 }
 
 func TestInsertsLoseNothingIfYouFollowTheAdviceForABadRow(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newSharing(t)
 	s.db.Query(t, outbox)
@@ -165,6 +167,7 @@ func TestInsertsLoseNothingIfYouFollowTheAdviceForABadRow(t *testing.T) {
 }
 
 func TestInsertsOfAReplacedTableAreReadBeforeTheSourceStops(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newSharing(t)
 	s.db.Query(t, outbox)
@@ -285,6 +288,7 @@ func TestInsertsConform(t *testing.T) {
 }
 
 func TestPartitionedInsertsDoNotHideChangesFromATable(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := newRig(t, newDatabase(t), partitioned)
 	r.catchUp()

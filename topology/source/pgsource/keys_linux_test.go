@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/source/pgsource"
 	"github.com/leatlog/leat/topology/source/sourcetest"
 )
@@ -18,6 +19,7 @@ func (s *lowerCase) Scan(text any) error {
 }
 
 func TestKeysThatAreNotComparedAsBytesAreRefused(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	db := newDatabase(t)
 	db.Query(t, `CREATE EXTENSION citext; CREATE DOMAIN word AS citext; CREATE DOMAIN email AS word;

@@ -46,6 +46,7 @@ func TestCrashDuringTheSnapshot(t *testing.T) {
 }
 
 func TestInterruptedSnapshotIsNotReplacedFromAnotherHistory(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items+manyItems)
 	r.crashAt(1500)
@@ -58,6 +59,7 @@ func TestInterruptedSnapshotIsNotReplacedFromAnotherHistory(t *testing.T) {
 }
 
 func TestBadRowDoesNotRepeatTheSnapshot(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	db := newDatabase(t)
 	db.Query(t, items+`INSERT INTO items VALUES (3, NULL)`)
@@ -79,6 +81,7 @@ func TestBadRowDoesNotRepeatTheSnapshot(t *testing.T) {
 }
 
 func TestRowThatEmitRejectsDoesNotRepeatTheSnapshot(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	db := newDatabase(t)
 	db.Query(t, items)
@@ -96,6 +99,7 @@ func TestRowThatEmitRejectsDoesNotRepeatTheSnapshot(t *testing.T) {
 }
 
 func TestCrashesInALargeTransaction(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items)
 	r.start()
@@ -118,6 +122,7 @@ func TestCrashesInALargeTransaction(t *testing.T) {
 }
 
 func TestBlockedSourceReportsWALAndConfirmsNothing(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items)
 	r.startWith(func(r record) error {
@@ -163,6 +168,7 @@ func (s staleConfirmer) Confirm(ctx context.Context, _ []byte) error {
 
 // Some servers would move the slot back. It would then seem to have changes that it has discarded.
 func TestStalePositionIsNotConfirmed(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := copied(t, newDatabase(t))
 	stale := slices.Clone(r.earlier.Position)
@@ -191,6 +197,7 @@ func (r *rig) catchUp() {
 }
 
 func TestSlotIsGoneOrAhead(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := copied(t, newDatabase(t))
 	r.db.Query(t, "SELECT pg_drop_replication_slot(slot_name)"+r.db.slot())
@@ -236,6 +243,7 @@ func TestSecondProcessReadsACopyOfTheSlot(t *testing.T) {
 }
 
 func TestDroppedPublicationDoesNotBlockTheSlot(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := copied(t, newDatabase(t))
 	slot := strings.Trim(r.db.Query(t, "SELECT slot_name"+r.db.slot()), "[]")

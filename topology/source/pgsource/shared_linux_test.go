@@ -95,6 +95,7 @@ func awaitRecords(run *sourcetest.Run[int, item], n int) state {
 }
 
 func TestFailedTableNeitherDelaysOthersNorMissesChanges(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newSharing(t, "healthy", "failing")
 	healthy := s.start("healthy", nil, accept)
@@ -152,6 +153,7 @@ func TestTableLoadsWhileOthersContinue(t *testing.T) {
 }
 
 func TestSlotThatKeepsGettingLostIsNotRecreatedAtOnce(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newSharing(t, "items")
 	var position []byte
@@ -242,6 +244,7 @@ func TestSnapshotSurvivesAFailureOfTheLead(t *testing.T) {
 }
 
 func TestSnapshotGivesWayToAMigration(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items)
 	hook, awaitPause, resume := pauseSnapshot(t)

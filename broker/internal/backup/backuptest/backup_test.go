@@ -21,6 +21,7 @@ import (
 )
 
 func TestObjectsFollowRoundsAndNotPartitions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const partitions = 200
 	dir := t.TempDir()
@@ -83,6 +84,7 @@ func TestAVanishedObjectIsUploadedAgain(t *testing.T) {
 }
 
 func TestBrokersMustShareTheirDirectory(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	ownDirectory := brokertest.Configure(func(c *broker.Config) { c.Backup.URL = t.TempDir() })
 	cluster := brokertest.StartCluster(t, 2, backingUp(t.TempDir(), ownDirectory)...)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/broker/offline"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 var initAdvice = regexp.MustCompile("has had a backup.*`leat backup init (.+) --cluster=(.+)`")
@@ -76,6 +77,7 @@ func TestAClusterWaitsForItsBackup(t *testing.T) {
 }
 
 func TestABrokerWithoutItsMountUploadsNothing(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	server, local := t.TempDir(), t.TempDir()
 	var points []string

@@ -91,6 +91,7 @@ func damage(t *testing.T, path string) {
 }
 
 func TestALostManifestDoesNotStopTheBackup(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	remove := func(t *testing.T, path string) { noError(t, os.Remove(path)) }
 	for name, test := range map[string]struct {

@@ -270,6 +270,7 @@ func TestRefusals(t *testing.T) {
 }
 
 func TestADamagedOrMissingObjectIsNamed(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	dir, _ := backupOfOrders(t)
 	damages := map[string]func(content []byte) []byte{

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/wire"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // activeController returns a function with which a new controller decides and commits a request.
@@ -26,6 +27,7 @@ func activeController() func(kmsg.Request) (changed bool, err *kerr.Error) {
 }
 
 func TestListsAreBounded(t *testing.T) {
+	slow.Extra(t)
 	decide := activeController()
 	create := func(count int, name string) kmsg.Request {
 		request := &kmsg.CreateACLsRequest{}

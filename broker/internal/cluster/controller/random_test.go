@@ -17,6 +17,7 @@ import (
 // TestRandomEvents sends random events to the controller, including failed proposals and changes of
 // the leadership. It checks the invariants after every entry.
 func TestRandomEvents(t *testing.T) {
+	slow.Extra(t)
 	var total sightings
 	runs := slow.Rounds(15, 60)
 	if testing.Short() {
@@ -52,6 +53,7 @@ func (s *sightings) add(o sightings) {
 // TestSameEventsSameDecisions runs a seed twice, because no decision may depend on the order of a
 // map.
 func TestSameEventsSameDecisions(t *testing.T) {
+	slow.Extra(t)
 	for seed := range uint64(5) {
 		first, second := newCluster(t, seed), newCluster(t, seed)
 		first.run(300)

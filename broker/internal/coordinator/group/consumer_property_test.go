@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // honest is a member that follows the protocol: it uses what it was told to, and
@@ -130,6 +131,7 @@ func (m *honest) leave(s *script, back bool) {
 // late, lose answers, subscribe anew, while topics change and the coordinator moves: no
 // partition is used by two of them at any time, and in the end each is used by one.
 func TestNobodySharesAPartition(t *testing.T) {
+	slow.Extra(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		s := newScript(rt)
 		s.cfg.ConsumerBatchFrom = rapid.IntRange(0, 2).Draw(rt, "batch from")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/broker/internal/coordinator"
 	"github.com/leatlog/leat/internal/kafka/metadata"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // TestPartitionFor compares with what Java's String.hashCode gives.
@@ -40,6 +41,7 @@ func TestPartitionFor(t *testing.T) {
 // request must get exactly one response, generations must never decrease, timers must not loop, and replaying the log
 // must reproduce the state (see script.checkReplay).
 func TestRandomRequests(t *testing.T) {
+	slow.Extra(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		s := newScript(rt)
 		s.cfg.InitialRebalanceDelay = rapid.SampledFrom([]time.Duration{0, 3 * time.Second}).Draw(rt, "initial delay")

@@ -197,6 +197,7 @@ func TestRollByAgeAndIndex(t *testing.T) {
 // TestConcurrentUse appends, syncs, reads and deletes at once. Readers check what
 // they get; the race detector checks the rest.
 func TestConcurrentUse(t *testing.T) {
+	slow.Extra(t)
 	cfg := smallConfig()
 	cfg.RetentionBytes = 20_000
 	l := mustOpen(t, vfs.NewMem(), cfg)

@@ -421,6 +421,7 @@ func readUpTo(l *Log, end int64, visit func(record.Batch) error) error {
 // TestCrashWhileCompacting crashes before every operation of compactions and
 // restarts from what is left, with all, nothing and parts of it lost.
 func TestCrashWhileCompacting(t *testing.T) {
+	slow.Extra(t)
 	clones := 0
 	for seed := range slow.Rounds[uint64](1, 2) {
 		r := newCleanRun(t, seed, CleanerConfig{DedupeBytes: 30 * offsetSlotBytes})
@@ -525,6 +526,7 @@ func TestCompactionOnAFullDisk(t *testing.T) {
 // The changelog of a store whose rows expire has small transactions that each add a key and delete one. Most of its bytes are tombstones and
 // markers, which need several passes. If these counted as clean, each pass would wait longer than the last, and the log would grow for ever.
 func TestLogOfShortLivedKeysLevelsOff(t *testing.T) {
+	slow.Extra(t)
 	t.Run("in one process", func(t *testing.T) { testShortLivedKeys(t, 0) })
 	t.Run("with a restart within each delete.retention.ms", func(t *testing.T) { testShortLivedKeys(t, 50) })
 }

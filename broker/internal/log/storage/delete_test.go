@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // TestDeletesShareASync deletes many logs while their names are being synced: one more
@@ -75,6 +76,7 @@ func TestDeletesShareASync(t *testing.T) {
 // TestCrashWhileLogsAreDeleted cuts the power at each step of deleting and recreating logs. Afterward, each log must
 // be the intact old log, the intact new log, or absent. Records acknowledged by a new log must survive.
 func TestCrashWhileLogsAreDeleted(t *testing.T) {
+	slow.Extra(t)
 	const logs = 12
 	type moment struct {
 		disk  *vfs.Mem

@@ -135,6 +135,7 @@ func TestFailedSyncFences(t *testing.T) {
 // TestFailuresAtEveryOperation fails each operation of a workload once. Whatever
 // fails, no acknowledged byte is lost, then or after a crash.
 func TestFailuresAtEveryOperation(t *testing.T) {
+	slow.Extra(t)
 	for _, cause := range []error{errDisk, vfs.ErrNoSpace} {
 		step := slow.Size(4, 1)
 		if testing.Short() {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // journalScene is a directory with four logs, whose newest records are durable only in the journal.
@@ -141,6 +142,7 @@ func (s *journalScene) expect(disk *vfs.Mem, want, what string) {
 // TestFlippedBitsInTheJournal flips bits all over the last rounds after a power failure. It does so with
 // a new journal, and with one whose rounds are followed by obsolete ones.
 func TestFlippedBitsInTheJournal(t *testing.T) {
+	slow.Extra(t)
 	for _, earlier := range []int{0, 26} {
 		s := newJournalScene(t)
 		for range earlier {

@@ -258,6 +258,7 @@ func (r *journalRun) runBackground() {
 }
 
 func TestJournalSurvivesCrashes(t *testing.T) {
+	slow.Extra(t)
 	for seed := range slow.Rounds[uint64](1, 6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -591,6 +592,7 @@ func TestJournalLimitsOpenFiles(t *testing.T) {
 // While the limit of open files allows it, the number of logs must not decide how often they are synced. Below
 // that limit, the broker says why it is slow.
 func TestManyLogsShareTheJournal(t *testing.T) {
+	slow.Extra(t)
 	const rounds = 3
 	for _, test := range []struct {
 		logs, limit, name int

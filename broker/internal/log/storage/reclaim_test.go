@@ -113,6 +113,7 @@ func batchWithTime(at time.Time) []byte {
 
 // TestCrashWhileReclaimingSpace crashes before every operation, and then reclaims the rest.
 func TestCrashWhileReclaimingSpace(t *testing.T) {
+	slow.Extra(t)
 	var crash func(vfs.Operation)
 	r, all := oneSegment(t, func(o vfs.Operation) error {
 		if crash != nil && o.Mutates() {

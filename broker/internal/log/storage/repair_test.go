@@ -184,6 +184,7 @@ func (p *patient) check(t *testing.T, disk vfs.FS, missing []Missing) {
 }
 
 func TestRepairOfFlippedBits(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, clean := range []bool{true, false} {
 		p := newPatient(t, clean)
@@ -251,6 +252,7 @@ func TestRepairKeepsGapsOfCompaction(t *testing.T) {
 }
 
 func TestRepairSurvivesCrashes(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	p := newPatient(t, true)
 	b := p.batches[7]

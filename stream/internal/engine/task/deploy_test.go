@@ -46,6 +46,7 @@ func (w *world) deploy(top *topology.Topology) {
 // find the rows of a table that is older than their partitions. A downstream app that sorts an added output must
 // preserve the order too.
 func TestDeploysThatBeginAndEndSorting(t *testing.T) {
+	slow.Extra(t)
 	const (
 		once = iota
 		twice
@@ -107,6 +108,7 @@ func TestDeploysThatBeginAndEndSorting(t *testing.T) {
 // A table that takes its records as they arrive gives its updates later turns than these had. Those that a deploy finds unread must still come
 // before the next ones of their keys, whose records have the same time or an earlier one.
 func TestUnreadUpdatesStayInFrontWhenSortingBegins(t *testing.T) {
+	slow.Extra(t)
 	program := func(sorts bool) *topology.Topology {
 		top := topology.New()
 		counts := top.From(topic("events")).GroupBy("keys", keyOf).Aggregate("counts", func(n, _ string) string { return n + "i" }, topology.AnyOrder())

@@ -105,6 +105,7 @@ var provisionalCases = map[string]func(events, rows func() *stream) *stream{
 // Provisional results are those that the windows would have if they closed, and they leave no trace: a run that stops in the
 // middle ends with the same rows.
 func TestRunsOverPartsOfTheInput(t *testing.T) {
+	slow.Extra(t)
 	for name, build := range provisionalCases {
 		for seed := range slow.Rounds[uint64](1, 5) {
 			input := randomInput(seed, partitions)

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/internal/plan/watermark"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
@@ -113,6 +114,7 @@ func timeOrders(random *rand.Rand) map[string]func(offset int64) int64 {
 
 // The sorters take turns, so that each reuses the buffers that the others have released.
 func TestSorterAgreesWithItsModel(t *testing.T) {
+	slow.Extra(t)
 	limits := []int{0, 1, 400, 3000, 20_000}
 	for name := range timeOrders(nil) {
 		t.Run(name, func(t *testing.T) {
@@ -146,6 +148,7 @@ func TestSorterAgreesWithItsModel(t *testing.T) {
 }
 
 func TestSpilledRecordsComeBackInOrderAtLinearCost(t *testing.T) {
+	slow.Extra(t)
 	const limit = 16 << 10
 	for name := range timeOrders(nil) {
 		timeOf := timeOrders(rand.New(rand.NewPCG(1, 2)))[name]

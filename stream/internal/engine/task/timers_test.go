@@ -154,6 +154,7 @@ func (w *world) rows(store string) (count int) {
 
 // Whenever a task crashes, each waiting record leaves once, and each row expires.
 func TestWaitingRecordsOverCrashes(t *testing.T) {
+	slow.Extra(t)
 	for seed := range slow.Rounds[uint64](2, 8) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		w := newWorld(t, byKey(func(events, rows func() *stream) *stream {
@@ -184,6 +185,7 @@ func TestWaitingRecordsOverCrashes(t *testing.T) {
 
 // Rows written while the table had no TTL expire once a TTL is set, even if the table also had one earlier.
 func TestTTLComesAndGoes(t *testing.T) {
+	slow.Extra(t)
 	table := func(opts ...topology.TableOption) *topology.Topology {
 		top := topology.New()
 		top.From(topic("rows")).ToTable("table", opts...)

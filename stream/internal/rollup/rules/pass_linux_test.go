@@ -76,6 +76,7 @@ func TestSeriesThatStopPassingEndAfterARestart(t *testing.T) {
 }
 
 func TestResultWithTheLabelsOfAPassingSeriesIsAProblem(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	to := startTarget(t, func(http.ResponseWriter, string) bool { return false })
 	r := start(t, "receive: {listen: ADDRESS}\nsamples: {partitions: 1}\nwait: {grace: 100ms}\nsend: {pass_through: true, remote_write: {url: "+to.url+"}}\n"+

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/metrics"
 	"github.com/leatlog/leat/topology"
@@ -53,6 +54,7 @@ func TestResultsAreStoredOrReported(t *testing.T) {
 }
 
 func TestAFailingRemoteWriteKeepsItsURLSecret(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	server := brokertest.FreeAddress(t)
 	r := start(t, "receive: {listen: ADDRESS}\nsamples: {partitions: 1}\nwait: {grace: 100ms}\nrules: {name: r, match: x, every: 1s, outputs: last}\n"+

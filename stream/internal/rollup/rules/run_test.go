@@ -94,6 +94,7 @@ func awaitConsole(t *testing.T, address string) {
 }
 
 func TestChangedFile(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	b := brokertest.Start(t, brokertest.InMemoryDisk())
 	address := brokertest.FreeAddress(t)
@@ -206,6 +207,7 @@ rules:
 
 // Forty counters in ten groups grow by one each second. Samples for the former partitions are unread at the rescale.
 func TestRescaleAndMove(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	cluster := brokertest.Start(t, brokertest.InMemoryDisk()).Addr()
 	address := brokertest.FreeAddress(t)

@@ -163,6 +163,7 @@ func TestToolsTellACrashFromAStop(t *testing.T) {
 }
 
 func TestHintLeavesAnAppHealthy(t *testing.T) {
+	slow.Extra(t)
 	alerts := newAlertCheck(t)
 	inVirtualTime(t, func(r *rig) {
 		r.From(in).To(out)

@@ -5,12 +5,14 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 )
 
 func TestStartAfterACrashIsToldFromADeploy(t *testing.T) {
+	slow.Extra(t)
 	for _, hasDir := range []bool{true, false} {
 		for _, crashes := range []bool{true, false} {
 			inVirtualTime(t, func(r *rig) {
@@ -37,6 +39,7 @@ func TestStartAfterACrashIsToldFromADeploy(t *testing.T) {
 }
 
 func TestAppIsMeantToRunUntilItsLastProcessIsStopped(t *testing.T) {
+	slow.Extra(t)
 	inVirtualTime(t, func(r *rig) {
 		r.From(in).ToTable("table")
 		is := func(want plantopic.Intent) bool {
@@ -54,6 +57,7 @@ func TestAppIsMeantToRunUntilItsLastProcessIsStopped(t *testing.T) {
 }
 
 func TestProcessThatKeepsCrashingIsNeverHealthy(t *testing.T) {
+	slow.Extra(t)
 	inVirtualTime(t, func(r *rig) {
 		r.cfg.StateDir = t.TempDir()
 		r.cfg.RestartTask = func(report.TaskFailure) bool { return false }
@@ -79,6 +83,7 @@ func TestProcessThatKeepsCrashingIsNeverHealthy(t *testing.T) {
 }
 
 func TestCrashLoopIsSeenWithoutALastingStateDirectory(t *testing.T) {
+	slow.Extra(t)
 	for _, newDir := range []func() string{t.TempDir, func() string { return "" }} {
 		inVirtualTime(t, func(r *rig) {
 			r.cfg.RestartTask = func(report.TaskFailure) bool { return false }

@@ -75,6 +75,7 @@ func TestEachKindOfOperatorCountsExactly(t *testing.T) {
 
 // A silence counts only once the backlog is processed, so offsets that the app holds back must not hide it.
 func TestDeadProducerIsFoundWhileRecordsWait(t *testing.T) {
+	slow.Extra(t)
 	for name, prepare := range map[string]func(*rig){
 		"for their order": func(r *rig) {
 			r.From(in, topology.Disorder(20*second)).Expect(everyHalfMinute).InOrder().To(out)
@@ -103,6 +104,7 @@ func TestDeadProducerIsFoundWhileRecordsWait(t *testing.T) {
 }
 
 func TestAdviceForARenamedFieldRepairsPastResults(t *testing.T) {
+	slow.Extra(t)
 	type oneName struct {
 		Type   string `json:"type"`
 		Amount int64  `json:"amount"`

@@ -18,6 +18,7 @@ import (
 )
 
 func TestRecordsBehindAnOpenTransaction(t *testing.T) {
+	slow.Extra(t)
 	inVirtualTime(t, func(r *rig) {
 		source := r.From(in)
 		table := source.ToTable("table")
@@ -62,6 +63,7 @@ func TestJoinCountsTheRecordsWithoutARow(t *testing.T) {
 }
 
 func TestJoinOfStreamsCountsTheRecordsWithoutAPartner(t *testing.T) {
+	slow.Extra(t)
 	inVirtualTime(t, func(r *rig) {
 		r.From(in).Join("pairs", r.From(rows), topology.Within(10*second), first).To(out)
 		r.write("in", 100, plain)
@@ -111,6 +113,7 @@ func TestAppWaitsForADeletedOutput(t *testing.T) {
 }
 
 func TestResultsThatAreOlderThanTheRetention(t *testing.T) {
+	slow.Extra(t)
 	for name, c := range map[string]struct {
 		setting, value string
 		newFirst       bool
@@ -142,6 +145,7 @@ func TestResultsThatAreOlderThanTheRetention(t *testing.T) {
 
 // The app is stopped for an hour, in which a row is deleted and others are written, some of them in a transaction that is aborted.
 func TestDeletionsThatCompactionMayHaveRemoved(t *testing.T) {
+	slow.Extra(t)
 	for _, c := range []struct {
 		name, retention, segments string
 		reported                  bool
@@ -180,6 +184,7 @@ func TestDeletionsThatCompactionMayHaveRemoved(t *testing.T) {
 
 // A record from next month has been deleted before the reset, so the app can't read it again with a corrected time.
 func TestWindowsThatAResetLeavesOut(t *testing.T) {
+	slow.Extra(t)
 	inVirtualTime(t, func(r *rig) {
 		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute)).Count("counts")
 		r.must(r.client.AlterConfigs(r.ctx, client.TopicResource("in"), map[string]string{"message.timestamp.after.max.ms": "9999999999"}))

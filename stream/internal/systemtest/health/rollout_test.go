@@ -49,6 +49,7 @@ func TestDeepRebuildGetsReadyDespiteSlowCommits(t *testing.T) {
 
 // The rebuild meets a bad record and a table that is newer than the stream. It then resumes after retention has overtaken it.
 func TestAdviceForARebuildDoesNotHarmItsApp(t *testing.T) {
+	slow.Extra(t)
 	inVirtualTime(t, func(r *rig) {
 		define := func(version topology.VersionOption) {
 			r.Topology = topology.New(topology.OnError(topology.DeadLetter("failed")))

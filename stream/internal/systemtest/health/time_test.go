@@ -6,10 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/health/status"
 )
 
 func TestIdleTableDoesNotMakeTheWatermarkLookLate(t *testing.T) {
+	slow.Extra(t)
 	inVirtualTime(t, func(r *rig) {
 		r.From(in).JoinTable(r.From(rows).ToTable("table"), func(v, _ string) string { return v }).To(out)
 		r.write("rows", 100, plain)

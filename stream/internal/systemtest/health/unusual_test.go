@@ -16,6 +16,7 @@ import (
 )
 
 func TestUnusualAppsHaveNoProblem(t *testing.T) {
+	slow.Extra(t)
 	for i, c := range unusualApps {
 		t.Run(c.name, func(t *testing.T) {
 			if i >= 2 {

@@ -99,6 +99,7 @@ func TestResetSparesDownstreamApps(t *testing.T) {
 }
 
 func TestCorrectionsSpareDownstreamApps(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	shop := func(version int, to string) *topology.Topology {
 		t := topology.New()
@@ -165,6 +166,7 @@ func TestWhichReadersCountTwice(t *testing.T) {
 }
 
 func TestPlanWarnsIfADownstreamAppPreventsTheRollback(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	shop := func(outputs ...string) *topology.Topology {
 		t := topology.New()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/manifest"
@@ -14,6 +15,7 @@ import (
 // A first start has recorded its manifest, and was killed before it created any changelog. The life with seed 9366 found
 // that the next start was refused, as if a deploy had added the delay and the windows.
 func TestStartAfterInterruptedFirstStart(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	top := topology.New()
 	top.From(in).Delay("later", func(r *topology.Record[string, string]) time.Time { return r.Time }).

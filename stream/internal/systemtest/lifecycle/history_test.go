@@ -39,6 +39,7 @@ func (c *cluster) mirrorOffsets(from *cluster) {
 }
 
 func TestCopyOfAnAppDoesNotStart(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	twin := twins(t)
 	old := twin(t).create(1, in.Name, out.Name)
@@ -144,6 +145,7 @@ func (c *cluster) endOfInput() int64 {
 }
 
 func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, name := range []string{"at once", "after a run without the target", "before the first write", "before the first start", "while the app runs", "with a reset"} {
 		t.Run(name, func(t *testing.T) {
@@ -201,6 +203,7 @@ func TestSinkIsAheadOfARestoredBroker(t *testing.T) {
 }
 
 func TestBackupIsOlderThanAReset(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newBackedUp(t)
 	to := &switchable{}
@@ -220,6 +223,7 @@ func TestBackupIsOlderThanAReset(t *testing.T) {
 
 // After the restore, another process writes the changelog beyond the checkpoint of the first one.
 func TestStateDirectoryIsAheadOfARestoredBroker(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newBackedUp(t)
 	dir := t.TempDir()
@@ -274,6 +278,7 @@ func TestInputHasLostProcessedRecords(t *testing.T) {
 }
 
 func TestPlanFindsForgottenOffsets(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("a")
@@ -288,6 +293,7 @@ func TestPlanFindsForgottenOffsets(t *testing.T) {
 }
 
 func TestOffsetsOfAnotherProgram(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	set := func(offset int64) {
@@ -315,6 +321,7 @@ func TestOffsetsOfAnotherProgram(t *testing.T) {
 }
 
 func TestAnotherProgramRewindsOnePartition(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(2, in.Name).create(1, out.Name)
 	c.send("a")
@@ -327,6 +334,7 @@ func TestAnotherProgramRewindsOnePartition(t *testing.T) {
 }
 
 func TestAnotherProgramRewindsAndKeepsTheMetadata(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("ab")
@@ -343,6 +351,7 @@ func TestAnotherProgramRewindsAndKeepsTheMetadata(t *testing.T) {
 
 // A group forgets the offsets of a topic that has been quiet for a week, unless its members have subscribed to that.
 func TestGroupKeepsThePositionOfASink(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name)
 	to := &target{}

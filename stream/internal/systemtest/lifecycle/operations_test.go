@@ -93,6 +93,7 @@ func spread(first string, more ...string) *topology.Topology {
 // Each command freezes at each of its steps. For the process that starts then, this is the same as if the command had been
 // killed. The command wakes up after that process has stopped again, when no group member is in its way.
 func TestCommandsFreezeAtEveryStep(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	program := func() *topology.Topology { return spread("again", "extra") }
 	const undisturbed = "a ab abc"
@@ -174,6 +175,7 @@ func (c *cluster) fingerprint() string {
 }
 
 func TestResetDoesNotWaitForAKilledResetsTransaction(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("a")
@@ -192,6 +194,7 @@ func TestResetDoesNotWaitForAKilledResetsTransaction(t *testing.T) {
 }
 
 func TestRestoreAsksToFinishAReset(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("a")
@@ -227,6 +230,7 @@ func TestProcessWaitsForALiveCommand(t *testing.T) {
 }
 
 func TestPruneRightAfterARestore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("a")
@@ -249,6 +253,7 @@ func TestPruneRightAfterARestore(t *testing.T) {
 }
 
 func TestWaysOutOfARestoreWithoutItsSavepoint(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("a")
@@ -298,6 +303,7 @@ func TestInterruptedRestoreOfTwoApps(t *testing.T) {
 
 // Leat 0.2 converts the records of 0.1 with its first commit, and leaves them in the plan topic.
 func TestRecordsOfVersion01NeedACommit(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	records := map[string]string{
 		"shop":           `{"format":2,"app":"shop","resetting":true}`,
@@ -330,6 +336,7 @@ func TestRecordsOfVersion01NeedACommit(t *testing.T) {
 }
 
 func TestAbandonedRebuildOfVersion01IsRemoved(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const id = "0123abcd"
 	abandoned := plan.RebuildApp("shop", id)

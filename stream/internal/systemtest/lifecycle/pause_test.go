@@ -288,6 +288,7 @@ func (r *tableRig) awaitCorrected(keys int) {
 }
 
 func TestCutoverWaitsForNeitherRestoresNorCorrections(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const rows = 20_000
 	r := newTableRig(t, rows, brokertest.InMemoryDisk())

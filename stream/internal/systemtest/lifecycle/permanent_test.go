@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 )
@@ -21,6 +22,7 @@ func (c *cluster) resetAccepting(top *topology.Topology) string {
 }
 
 func TestPermanentStoreRefusesOffsetsOfAnotherProgram(t *testing.T) {
+	slow.Extra(t)
 	for name, repartition := range map[string]bool{"direct": false, "repartitioned": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -48,6 +50,7 @@ func TestPermanentStoreRefusesOffsetsOfAnotherProgram(t *testing.T) {
 }
 
 func TestResetRefusesToEmptyStoreBesidePermanentOne(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	both := func() *topology.Topology {
 		top := topology.New()
@@ -76,6 +79,7 @@ func TestResetRefusesToEmptyStoreBesidePermanentOne(t *testing.T) {
 }
 
 func TestRemedyForDamagedCheckpointOfPermanentStore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("ab")
@@ -94,6 +98,7 @@ func TestRemedyForDamagedCheckpointOfPermanentStore(t *testing.T) {
 }
 
 func TestRestoreNeverAdvisesDeletingAPermanentTopic(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	old := newCluster(t).create(1, in.Name, out.Name)
 	old.send("a")

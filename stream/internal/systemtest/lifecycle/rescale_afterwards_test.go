@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/replay"
@@ -24,6 +25,7 @@ import (
 
 // The calls of a drain need the order of the input, part of which the new tasks still have to inherit.
 func TestDrainWithInheritedRecords(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	var answers atomic.Bool
 	r.build(func(events, rows func() *text) *text {
@@ -88,6 +90,7 @@ func (r *rescaleRig) compareReplay() *replay.Report {
 // Older input records stay where the previous partition count put them. Reading them again would split a key across
 // two tasks.
 func TestReadingTheInputAgain(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.build(func(events, _ func() *text) *text {
 		return describe(events().GroupByKey().Window(topology.Tumbling(time.Second)).Count("n", topology.OnWindowClose()))
@@ -117,6 +120,7 @@ func TestReadingTheInputAgain(t *testing.T) {
 }
 
 func TestResetNoticesAddedPartitions(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.build(func(events, _ func() *text) *text { return events().GroupByKey().Reduce("all", join).Stream() })
 	r.write(round("events", "a", 1, before)...)
@@ -137,6 +141,7 @@ func TestResetNoticesAddedPartitions(t *testing.T) {
 
 // If the input has records from before partitions were added, a new app would split a key across two tasks.
 func TestAppDoesNotBeginWithAddedPartitions(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	directly := func(events, _ func() *text) *text { return events().GroupByKey().Reduce("all", join).Stream() }
 	refuses := func() {
@@ -183,6 +188,7 @@ func TestAppDoesNotBeginWithAddedPartitions(t *testing.T) {
 // The standbys of two processes have the rows of all keys from before the rescale. One process returns only when the other one has
 // continued, and then takes over with its standbys.
 func TestStandbysFollowARescale(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	var table *topology.Table[string, string]
 	r.build(func(events, _ func() *text) *text {
@@ -250,6 +256,7 @@ func (r *rescaleRig) awaitStandbys(tasks int, apps ...*stream.App) {
 
 // A task can inherit from only one rescale. The way out of the refusal loses no record and repeats none.
 func TestSecondRescaleBeforeTheInputIsRead(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.build(func(events, _ func() *text) *text { return events().GroupByKey().Reduce("all", join).Stream() })
 	r.write(round("events", "x", 1, before)...)
@@ -277,6 +284,7 @@ func TestSecondRescaleBeforeTheInputIsRead(t *testing.T) {
 
 // No operator needs the partitions here, but the last record of a key must not be the one that its former partition has.
 func TestReplayIntoACompactedTopic(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	top := topology.New()
 	r.must(r.client.CreateTopics(t.Context(), client.NewTopic{Name: r.prefix + "latest", Partitions: 1, Replication: -1, Config: map[string]string{"cleanup.policy": "compact"}}))
@@ -297,6 +305,7 @@ func TestReplayIntoACompactedTopic(t *testing.T) {
 
 // The offset of an old partition does not show which of its records the new tasks have processed.
 func TestReplayKnowsOfInheritedRecords(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	var fails atomic.Bool
 	r.build(func(events, _ func() *text) *text {
@@ -325,6 +334,7 @@ func TestReplayKnowsOfInheritedRecords(t *testing.T) {
 }
 
 func TestPartitionedByReadsAnInputWithAddedPartitions(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.write(round("events", "a", 1, before)...)
 	r.grow(after, "events")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/topology"
@@ -65,6 +66,7 @@ func tableWithLetters(r *rescaleRig) func(_, _ func() *text) *text {
 }
 
 func TestRefusalsChangeNothing(t *testing.T) {
+	slow.Extra(t)
 	for _, test := range refusals {
 		t.Run(test.want, func(t *testing.T) {
 			r := newRescaleRig(t)
@@ -94,6 +96,7 @@ func TestRefusalsChangeNothing(t *testing.T) {
 
 // Once the input had more partitions, the app could neither run nor be rescaled.
 func TestNoAdviceToGrowAnInputWithAnotherPartitioner(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.build(table)
 	r.runInput(0)
@@ -107,6 +110,7 @@ func TestNoAdviceToGrowAnInputWithAnotherPartitioner(t *testing.T) {
 }
 
 func TestNoAdviceToGrowAnInputThatCannotBeSplit(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.build(tableWithLetters(r))
 	r.write(round("events", "a", 1, before)...)
@@ -121,6 +125,7 @@ func TestNoAdviceToGrowAnInputThatCannotBeSplit(t *testing.T) {
 }
 
 func TestSuggestedCountSuitsAllStores(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.grow(3, "rows")
 	r.build(func(events, rows func() *text) *text {
@@ -135,6 +140,7 @@ func TestSuggestedCountSuitsAllStores(t *testing.T) {
 }
 
 func TestOnlyOneAtATime(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.build(func(events, _ func() *text) *text {
 		return events().Repartition("again").GroupByKey().Reduce("all", join).Stream()

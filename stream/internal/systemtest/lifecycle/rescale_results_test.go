@@ -54,6 +54,7 @@ func eachOperator(t *testing.T, nth uint64, thorough []string, test func(r *resc
 }
 
 func TestStateBehindRepartitions(t *testing.T) {
+	slow.Extra(t)
 	eachOperator(t, 3, []string{"streams", "records"}, func(r *rescaleRig, seed uint64, name string, rescale func()) {
 		if name == "records" { // the other programs have state, which needs transactions
 			r.config.Guarantee = stream.AtLeastOnce
@@ -112,6 +113,7 @@ func (h *inputGenerator) until(end int64, n int32, ticks int32) (events []event)
 
 // The inputs have unread records from before and after they got more partitions.
 func TestStateOfInputs(t *testing.T) {
+	slow.Extra(t)
 	eachOperator(t, 1, []string{"timers", "session", "table"}, func(r *rescaleRig, seed uint64, name string, rescale func()) {
 		if seed%8 == 1 {
 			r.config.StateDir = r.TempDir() // it stays, with the rows of all keys
@@ -168,6 +170,7 @@ func (r *rescaleRig) awaitRows(want func(key string) string) {
 
 // The records of a key keep their order, whatever their timestamps say. Each rescale finds the leftovers of the one before.
 func TestOrderOfKeysOverTwoRescales(t *testing.T) {
+	slow.Extra(t)
 	for name, operators := range map[string]func(*text) *text{
 		"state of the input": func(s *text) *text { return s.GroupByKey().Reduce("all", join).Stream() },
 		"values with a version": func(s *text) *text {
@@ -268,6 +271,7 @@ func TestProducersNoticeAtDifferentTimes(t *testing.T) {
 
 // The two tables of a foreign-key join are rescaled one after the other. The sink keeps its topic and its positions.
 func TestForeignKeyJoinAndSink(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	var target sinktest.Target[string, string]
 	r.build(func(events, rows func() *text) *text {
@@ -302,6 +306,7 @@ func TestForeignKeyJoinAndSink(t *testing.T) {
 
 // Calls that are in flight at shutdown move with their keys, and complete before those keys' later records.
 func TestWaitingCallsFollowTheirKeys(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	var answers atomic.Bool
 	r.build(func(events, _ func() *text) *text {
@@ -325,6 +330,7 @@ func TestWaitingCallsFollowTheirKeys(t *testing.T) {
 
 // A position in an old partition is included only when the new task of its key has processed the record.
 func TestPositionsWaitForNewTasks(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	var fails atomic.Bool
 	var table *topology.Table[string, string]
@@ -371,6 +377,7 @@ func TestPositionsWaitForNewTasks(t *testing.T) {
 
 // A copy that was interrupted long ago begins again, because the tombstones of copied rows may be gone by now.
 func TestOldCopiesAreDeleted(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.build(func(events, rows func() *text) *text {
 		return events().LeftJoinTable(rows().ToTable("table"), func(_, row string, _ bool) string { return row })

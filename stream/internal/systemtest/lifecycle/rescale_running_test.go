@@ -56,6 +56,7 @@ func (r *rescaleRig) wantPartitions(want int) {
 
 // Each kind of state changes during the copy, and records wait in the repartition topics at the handover.
 func TestRescaleOfARunningApp(t *testing.T) {
+	slow.Extra(t)
 	for seed, name := range slices.Sorted(maps.Keys(operators)) {
 		if name == "records" || (!slow.Enabled() && name != "streams") {
 			continue
@@ -143,6 +144,7 @@ func (r *rescaleRig) finishRescale(stopOld func(), rowsSoFar string) {
 }
 
 func TestAbandonedCopyIsResumed(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	stopOld := r.startWithRows()
 	group := r.abandonCopy()
@@ -192,6 +194,7 @@ func TestUnusableCopyStartsOver(t *testing.T) {
 }
 
 func TestRunningAppRefusesARescale(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	stopOld := r.startWithRows()
 	r.config.Rescale = after + 1
@@ -301,6 +304,7 @@ func TestRequestForARescaleCanStayInLaterDeploys(t *testing.T) {
 
 // Suppose that a staging system shares its settings with production. A restart there must not begin a rescale.
 func TestNewAppIgnoresARequestForARescale(t *testing.T) {
+	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.config.Rescale = after
 	r.startWithRows()
@@ -448,6 +452,7 @@ func (r *tableRig) rescaleByRollout(serving *tableProcess, cfg stream.Config) (n
 }
 
 func TestPauseOfARescaleRestoresNothing(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const rows = 100_000
 	r := newTableRig(t, rows, brokertest.InMemoryDisk())

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -78,6 +79,7 @@ func TestResetLeavesOutIncompleteWindows(t *testing.T) {
 }
 
 func TestRestoreLeavesOutIncompleteWindows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.sendMinutes(0, 10, 70)
@@ -96,6 +98,7 @@ func TestRestoreLeavesOutIncompleteWindows(t *testing.T) {
 }
 
 func TestRetentionOvertakesTheResetOfATotal(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("a")
@@ -114,6 +117,7 @@ func TestRetentionOvertakesTheResetOfATotal(t *testing.T) {
 
 // If no record is retained, only the checkpoints tell which windows are incomplete.
 func TestRepeatedResetRemembersWhatAMoveHasCut(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	old := newCluster(t).create(1, in.Name, out.Name)
 	old.sendMinutes(0, 10, 70)
@@ -135,6 +139,7 @@ func TestRepeatedResetRemembersWhatAMoveHasCut(t *testing.T) {
 }
 
 func TestResetRefusesLookupsInACompactedTable(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t, brokertest.InMemoryDisk(), brokertest.Set("log.cleaner.backoff.ms", "10")).create(1, in.Name, out.Name)
 	cities := client.Partition{Topic: "cities"}

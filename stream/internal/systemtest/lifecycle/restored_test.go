@@ -43,6 +43,7 @@ func (r *restorable) expectNoErrors() {
 }
 
 func TestAppWithoutEffectsContinuesOnARestoredCluster(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	c.config.StateDir = t.TempDir()
@@ -61,6 +62,7 @@ func TestAppWithoutEffectsContinuesOnARestoredCluster(t *testing.T) {
 
 // The process has seen nothing that the backup lacks, so no offset reveals the restore.
 func TestRunningProcessNoticesARestoredCluster(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	c.send("a")
@@ -130,6 +132,7 @@ func TestRestoreIsConfirmedOnce(t *testing.T) {
 }
 
 func TestResetDoesNotConfirmARestore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	to := &target{}

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -57,6 +58,7 @@ func (c *cluster) expectRows(want string) {
 }
 
 func TestKeyedOutputConvergesAfterARewind(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	rewinds := map[string]func(c *cluster, savepoint string){
 		"reset": func(c *cluster, _ string) { c.reset() },
@@ -102,6 +104,7 @@ func TestKeyedOutputConvergesAfterARewind(t *testing.T) {
 }
 
 func TestResetAsksBeforeItDeletesTheLastCopy(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("ab")
@@ -134,6 +137,7 @@ func hoursOf(group string) *topology.Topology {
 }
 
 func TestCorrectionWaitsForWindowsBehindAQuietPartition(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	closedHours := func() *topology.Topology {
 		top := topology.New()
@@ -164,6 +168,7 @@ func keyOutside(partition int32) string {
 }
 
 func TestRestoreCorrectsTheWindowsThatRetentionHasSpared(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.sendMinutes(0, 10)
@@ -182,6 +187,7 @@ func TestRestoreCorrectsTheWindowsThatRetentionHasSpared(t *testing.T) {
 }
 
 func TestResetCorrectsAfterPartitionsWereAdded(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("aB")
@@ -193,6 +199,7 @@ func TestResetCorrectsAfterPartitionsWereAdded(t *testing.T) {
 }
 
 func TestResetSendsWithheldWindowsThatShareARow(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	latestHour := func() *topology.Topology {
 		top := topology.New()
@@ -210,6 +217,7 @@ func TestResetSendsWithheldWindowsThatShareARow(t *testing.T) {
 }
 
 func TestResetKeepsWindowsWhoseInputHasExpired(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.sendMinutes(0, 10, 70)
@@ -237,6 +245,7 @@ func (s stallingAt) Decode(value []byte) (string, error) {
 }
 
 func TestDeploysDuringARereadSendNoPartialSessions(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	sessions := func(version int, stallsAt string) *topology.Topology {
 		top := topology.New()
@@ -277,6 +286,7 @@ type upserting struct{ switchable }
 func (*upserting) Upserts() bool { return true }
 
 func TestResetRepeatsTheDeletionsThatWaitedForASink(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	to := &upserting{}
 	letters := func(version int, groupOf func(string) string) *topology.Topology {
@@ -298,6 +308,7 @@ func TestResetRepeatsTheDeletionsThatWaitedForASink(t *testing.T) {
 }
 
 func TestCompactionOvertakesAReset(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCompactingCluster(t)
 	c.must(c.client.AlterConfigs(t.Context(), client.TopicResource(in.Name), map[string]string{"cleanup.policy": "compact"}))
@@ -320,6 +331,7 @@ func TestCompactionOvertakesAReset(t *testing.T) {
 }
 
 func TestRewindAsksBeforeItAbandonsOpenWindows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.sendMinutes(0, 10)
@@ -342,6 +354,7 @@ func TestRewindAsksBeforeItAbandonsOpenWindows(t *testing.T) {
 }
 
 func TestSecondResetLeavesExpiredRecordsToTheNextStart(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	resetTwice := func(program *topology.Topology) *cluster {
 		c := newCluster(t).create(1, in.Name, out.Name)
@@ -363,6 +376,7 @@ func TestSecondResetLeavesExpiredRecordsToTheNextStart(t *testing.T) {
 }
 
 func TestRepeatingCallsNeedsConsent(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	mails := func() *topology.Topology {
 		top := topology.New()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
@@ -73,6 +74,7 @@ func halfway(t *testing.T, to *target) *cluster {
 }
 
 func TestMoveKeepsTheResults(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	reference := newCluster(t).create(2, in.Name, out.Name)
 	want := &target{}
@@ -138,6 +140,7 @@ func TestMoveKeepsTheResults(t *testing.T) {
 
 // The rescale leaves unread records of the new task in the first partition.
 func TestMoveAfterARescale(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	old, c := newCluster(t).create(1, in.Name, out.Name), newCluster(t)
 	want := map[string][]string{}
@@ -201,6 +204,7 @@ func TestSinkGetsEachRecordOnceInAMove(t *testing.T) {
 }
 
 func TestWrongMirrorsAreRefused(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	old := newCluster(t).create(1, in.Name, out.Name)
 	old.send("abc")
@@ -226,6 +230,7 @@ func TestWrongMirrorsAreRefused(t *testing.T) {
 }
 
 func TestRefusalsOfAMove(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	old := newCluster(t).create(1, in.Name, out.Name)
 	c := newCluster(t).create(1, in.Name, out.Name)
@@ -276,6 +281,7 @@ func TestRefusalsOfAMove(t *testing.T) {
 }
 
 func TestVaultMovesWithoutErasedKeys(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	old, c := newCluster(t).create(1, in.Name, out.Name), newCluster(t)
 	old.run(joined())

@@ -174,6 +174,7 @@ func newCompactingCluster(t *testing.T) *cluster {
 }
 
 func TestSaveOfARunningApp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCompactingCluster(t)
 	c.config.OnError = func(err error) { t.Errorf("the app has reported %v", err) }
@@ -277,6 +278,7 @@ func TestSaveDoesNotMissAKeyThatIsUpdatedMeanwhile(t *testing.T) {
 
 // The first passes copy a row. Before the last one, the row is deleted, and compaction removes even its tombstone.
 func TestSaveDoesNotMissADeletion(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const changelog = "shop-rows-changelog"
 	c := newCompactingCluster(t)
@@ -384,6 +386,7 @@ func TestSaveOutlastsOtherChanges(t *testing.T) {
 
 // A save that keeps rejoining the app's group would never end, and would keep the app rebalancing.
 func TestPauseIsGivenUpIfNoProcessGrantsIt(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(2, in.Name, out.Name)
 	c.run(numberedInput())
@@ -467,6 +470,7 @@ func (r *tableRig) saveWhileBusy() (cost pauseCost, gap time.Duration) {
 }
 
 func TestPauseOfASaveReadsOnlyTheChanges(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := newTableRig(t, 100_000, brokertest.InMemoryDisk())
 	var isSaving atomic.Bool

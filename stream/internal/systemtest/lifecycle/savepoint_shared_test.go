@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
@@ -22,6 +23,7 @@ func (c *cluster) forApp(id string) *cluster {
 }
 
 func TestRestoreChoosesAnAppOfTheSavepoint(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	second := c.forApp("second")
@@ -50,6 +52,7 @@ func TestRestoreChoosesAnAppOfTheSavepoint(t *testing.T) {
 }
 
 func TestSaveLeavesOutTopicsThatComeAndGo(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name, "temporary", "lasting")
 	c.send("a")
@@ -90,6 +93,7 @@ func TestMoveOfSeveralAppsIsAllOrNothing(t *testing.T) {
 }
 
 func TestAppsThatShareDeadLettersMoveOneAfterTheOther(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	failing := func() *topology.Topology {
 		top := topology.New()

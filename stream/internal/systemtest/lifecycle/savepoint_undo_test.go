@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/eventsource"
@@ -18,6 +19,7 @@ import (
 )
 
 func TestRestoreUndoesADeploy(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	to := &target{}
@@ -94,6 +96,7 @@ func TestRestoreUndoesARescale(t *testing.T) {
 }
 
 func TestAppThatReadsItsOutput(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	to := &target{}
@@ -119,6 +122,7 @@ func TestAppThatReadsItsOutput(t *testing.T) {
 }
 
 func TestDeadLettersWaitAsAtTheSave(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name, "letters")
 	top := func(rejected string) *topology.Topology {
@@ -176,6 +180,7 @@ var counters = eventsource.New[counter]("counters").
 	Event(func(c counter, _ raised) counter { return counter{c.N + 1} })
 
 func TestEntitiesAreNotRewound(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for _, calls := range []bool{false, true} {
 		t.Run(fmt.Sprint("calls=", calls), func(t *testing.T) {
@@ -223,6 +228,7 @@ func TestEntitiesAreNotRewound(t *testing.T) {
 
 // The target gets the waiting records after the save, so they count as results since then.
 func TestRestoreAnnouncesRecordsThatWaitedForASink(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name)
 	to := &switchable{}
@@ -243,6 +249,7 @@ func TestRestoreAnnouncesRecordsThatWaitedForASink(t *testing.T) {
 
 // A reset or a restore can delete the manifest. The app must still know that it has written to the target before.
 func TestSinkReturnsAfterTheManifestWasDeleted(t *testing.T) {
+	slow.Extra(t)
 	withoutSink := func() *topology.Topology {
 		top := topology.New()
 		top.From(in).To(out)

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/program"
@@ -80,6 +81,7 @@ func (c *cluster) wantRefusal(t *topology.Topology, want string) string {
 }
 
 func TestRenamingASourceToReadACorrectedFile(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	f := newSalesFile(t, "1,S", "9,L")
@@ -112,6 +114,7 @@ func TestRenamingASourceToReadACorrectedFile(t *testing.T) {
 }
 
 func TestReplacingATableSourceInAJoin(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	sales := newSalesFile(t, "1,S")
@@ -144,6 +147,7 @@ func TestReplacingATableSourceInAJoin(t *testing.T) {
 }
 
 func TestRemovedSourceReturnsOnlyWithItsOffsets(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	replacing := func(old, name string, f salesFile, version int) *topology.Topology {
@@ -193,6 +197,7 @@ func TestReplacedSourceSkipsTheWindowThatBothSourcesShare(t *testing.T) {
 }
 
 func TestRefusedDeploysAreNotCrashes(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	c.config.StateDir = t.TempDir()
@@ -210,6 +215,7 @@ func TestRefusedDeploysAreNotCrashes(t *testing.T) {
 }
 
 func TestResetWarnsOfAReusedSourceName(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	f := newSalesFile(t, "1,S")
@@ -227,6 +233,7 @@ func TestResetWarnsOfAReusedSourceName(t *testing.T) {
 }
 
 func TestAddingAFieldToAStream(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	f := newSalesFile(t, "1,S")
@@ -245,6 +252,7 @@ func TestAddingAFieldToAStream(t *testing.T) {
 }
 
 func TestChangingTheRowsOfATable(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	f := newSalesFile(t, "01,S")
@@ -265,6 +273,7 @@ func TestChangingTheRowsOfATable(t *testing.T) {
 }
 
 func TestRetypingAFieldIsRefusedEvenAfterAReset(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	f := newSalesFile(t, "01,S")
@@ -292,6 +301,7 @@ func copySales[Row any](f salesFile) *topology.Topology {
 }
 
 func TestAFormatIsForgottenWithItsRecords(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	f := newSalesFile(t, "1,S")

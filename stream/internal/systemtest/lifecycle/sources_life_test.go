@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
@@ -29,6 +30,7 @@ func (c *cluster) command(t *topology.Topology, args ...string) string {
 }
 
 func TestProgramEndsWithItsFiniteSources(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	s := newScript(emitEvent("k", "1"), emitEvent("k", "2"))
@@ -42,6 +44,7 @@ func TestProgramEndsWithItsFiniteSources(t *testing.T) {
 }
 
 func TestRestartingASourceThatCannotResume(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	c.must(c.runToEnd(copyTable(newScript(emitRow("a", "A"), emitRow("b", "B")))))
@@ -58,6 +61,7 @@ func TestRestartingASourceThatCannotResume(t *testing.T) {
 }
 
 func TestDeletedTopicsAreNoticed(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	top := copyTable(newScript(emitRow("a", "A")))
@@ -78,6 +82,7 @@ func TestDeletedTopicsAreNoticed(t *testing.T) {
 }
 
 func TestSourcesContinueAfterRestoresResetsMovesAndRescales(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	orders := newScript()
@@ -110,6 +115,7 @@ func TestSourcesContinueAfterRestoresResetsMovesAndRescales(t *testing.T) {
 }
 
 func TestReplaysAndRebuildsLoadTheSnapshotFirst(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	orders := newScript(emitEvent("a", "1"), emitEvent("a", "2"))
@@ -128,6 +134,7 @@ func TestReplaysAndRebuildsLoadTheSnapshotFirst(t *testing.T) {
 }
 
 func TestAddingATableToAnExistingApp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	orders := newScript(emitEvent("a", "1"))
@@ -140,6 +147,7 @@ func TestAddingATableToAnExistingApp(t *testing.T) {
 }
 
 func TestResetAfterARescale(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	orders := newScript(emitEvent("d", "1"))
@@ -155,6 +163,7 @@ func TestResetAfterARescale(t *testing.T) {
 }
 
 func TestWaitingOrdersJoinALaterSnapshot(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	orders := newScript()

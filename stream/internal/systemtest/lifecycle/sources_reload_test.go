@@ -85,6 +85,7 @@ func TestRestartedSourceKeepsItsUnchangedRows(t *testing.T) {
 
 // The topic still has each key's row from before the rescale, in the key's previous partition.
 func TestTableSourceRevertsRowsAfterARescale(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	s := newScript()
@@ -107,6 +108,7 @@ func TestTableSourceRevertsRowsAfterARescale(t *testing.T) {
 
 // The deletions take several batches of the index, which is on disk.
 func TestReloadOfManyRows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	c.config.StateDir = t.TempDir()

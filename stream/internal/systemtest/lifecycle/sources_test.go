@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/report"
@@ -50,6 +51,7 @@ func TestFailuresAndFencingNeitherLoseNorRepeatRecords(t *testing.T) {
 }
 
 func TestJoinsInAllProcessesWaitForASnapshotAndSurviveAFailover(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	var up atomic.Bool
@@ -73,6 +75,7 @@ func TestJoinsInAllProcessesWaitForASnapshotAndSurviveAFailover(t *testing.T) {
 }
 
 func TestWindowsWaitForASourceThatIsDown(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	var up atomic.Bool
@@ -89,6 +92,7 @@ func TestWindowsWaitForASourceThatIsDown(t *testing.T) {
 }
 
 func TestJoinsWaitForASourceThatHangsAfterCatchingUp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	orders := newScript(emitEvent("a", "1"))
@@ -115,6 +119,7 @@ func TestJoinsWaitForASourceThatHangsAfterCatchingUp(t *testing.T) {
 }
 
 func TestInterruptedReloadKeepsTheTimeOfItsTombstones(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	s := newScript(emitRow("a", "A"), emitRow("b", "B"))
@@ -145,6 +150,7 @@ func TestInterruptedReloadKeepsTheTimeOfItsTombstones(t *testing.T) {
 }
 
 func TestUndecodableInputFollowsTheErrorPolicy(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	old := sourceRecord{Key: "old", Time: time.Unix(-1, 0)}
@@ -166,6 +172,7 @@ func TestUndecodableInputFollowsTheErrorPolicy(t *testing.T) {
 }
 
 func TestSourceCanAddAdviceToAnErrorOfItsOutput(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	s := newScript(func(ctx context.Context, out output) error {
@@ -184,6 +191,7 @@ type retaining struct {
 func (r retaining) Leftover(string) (id, advice string) { return r.slot, "drop slot " + r.slot }
 
 func TestRemovedSourceIsReportedUntilItIsCleanedUp(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	slots := map[string]string{"kept": "a", "sibling": "a", "last": "b"}
@@ -207,6 +215,7 @@ func TestRemovedSourceIsReportedUntilItIsCleanedUp(t *testing.T) {
 }
 
 func TestClearDeletesCommittedAndUncommittedRows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	s := newScript(emitRow("a", "A"))
@@ -229,6 +238,7 @@ func TestClearDeletesCommittedAndUncommittedRows(t *testing.T) {
 }
 
 func TestRetentionDeletesOnlyProcessedRecords(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	s := newScript(emitEvent("k", "1"))
@@ -256,6 +266,7 @@ func TestRetentionDeletesOnlyProcessedRecords(t *testing.T) {
 }
 
 func TestLocalInputIsNeverIgnored(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newSourceCluster(t)
 	top := copyStream(&script{local: true})

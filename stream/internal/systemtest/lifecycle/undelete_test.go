@@ -60,6 +60,7 @@ func (r *restorable) sendTransaction(letters string, end kgo.TransactionEndTry) 
 }
 
 func TestAppContinuesInAnUndeletedInput(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for name, test := range map[string]struct {
 		meanwhile func(*restorable) // between the copied instant and the deletion
@@ -90,6 +91,7 @@ func TestAppContinuesInAnUndeletedInput(t *testing.T) {
 }
 
 func TestGroupsContinueInAnUndeletedTopic(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	p := client.Partition{Topic: in.Name}
@@ -123,6 +125,7 @@ func TestGroupsContinueInAnUndeletedTopic(t *testing.T) {
 }
 
 func TestUndeletingAwaitsAnOpenTransaction(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for commit, want := range map[bool]int64{true: 3, false: 1} {
 		t.Run(strconv.FormatBool(commit), func(t *testing.T) {
@@ -178,6 +181,7 @@ func (a intruded) TranslateCheckpoints(commits map[client.Partition]client.Offse
 }
 
 func TestAppRefusesAnIncompleteCopy(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	c.send("ab")
@@ -200,6 +204,7 @@ func TestAppRefusesAnIncompleteCopy(t *testing.T) {
 
 // The app never runs with the first copy, like an interrupted rebuild.
 func TestUndeletingTwice(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	c.send("ab")
@@ -218,6 +223,7 @@ func TestUndeletingTwice(t *testing.T) {
 }
 
 func TestUndeletingNamesTheLastInstantOfEachTopic(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	choices := func(want int) (times []time.Time) {
@@ -244,6 +250,7 @@ func TestUndeletingNamesTheLastInstantOfEachTopic(t *testing.T) {
 
 // A producer has created the input again, and the app has been restarted.
 func TestUndeletingIgnoresASuccessorThatTheAppHasNotRead(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for name, test := range map[string]struct {
 		partitions int32
@@ -289,6 +296,7 @@ func TestUndeletingIgnoresASuccessorThatTheAppHasNotRead(t *testing.T) {
 func countHourly(s *text) *text { return countsOf(s.GroupByKey().Window(topology.Tumbling(time.Hour))) }
 
 func TestAppDoesNotCreateADeletedInput(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	create := func() error {
@@ -326,6 +334,7 @@ func TestUndeletedTopicKeepsAddedPartitions(t *testing.T) {
 }
 
 func TestUndeletingWaitsForARunningAppToStop(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	c.send("ab")
@@ -343,6 +352,7 @@ func TestUndeletingWaitsForARunningAppToStop(t *testing.T) {
 }
 
 func TestUndeletingRefusesAnAppThatHasMovedOn(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	for want, meanwhile := range map[string]func(*restorable){
 		"has been reset":             func(c *restorable) { c.reset() },
@@ -383,6 +393,7 @@ func TestUndeletingRefusesAnAppThatHasMovedOn(t *testing.T) {
 
 // The app's windows and partition times are in its checkpoints, so the checkpoints must survive too.
 func TestUndeletedInputKeepsItsEventTime(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	c.sendTransaction("a", kgo.TryCommit)
@@ -400,6 +411,7 @@ func TestUndeletedInputKeepsItsEventTime(t *testing.T) {
 }
 
 func TestUndeletingFromAnotherClustersBackupIsRefused(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	c.send("ab")
@@ -469,6 +481,7 @@ func TestUndeletingRefusesAnEntitysTopics(t *testing.T) {
 }
 
 func TestUndeletingRefusesAnAppsPlan(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	c.send("ab")
@@ -482,6 +495,7 @@ func TestUndeletingRefusesAnAppsPlan(t *testing.T) {
 }
 
 func TestUndeletingRefusesAnAppsInternalTopics(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	top := func() *topology.Topology {
 		t := topology.New()
@@ -508,6 +522,7 @@ func TestUndeletingRefusesAnAppsInternalTopics(t *testing.T) {
 
 // The restored cluster has reused the offsets of "cd" for other records, in a topic with the same ID.
 func TestUndeletingFromAnAbandonedHistoryIsRefused(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	c.send("ab")
@@ -524,6 +539,7 @@ func TestUndeletingFromAnAbandonedHistoryIsRefused(t *testing.T) {
 }
 
 func TestUndeletedLettersAreNotRedrivenAgain(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newRestorable(t)
 	send := func(value string) {

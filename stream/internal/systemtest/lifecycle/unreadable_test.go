@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/topology"
@@ -61,6 +62,7 @@ func permanent(repartition bool) *topology.Topology {
 }
 
 func TestResetFeedsPermanentStoreEachRecordOnce(t *testing.T) {
+	slow.Extra(t)
 	for name, repartition := range map[string]bool{"direct": false, "repartitioned": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -85,6 +87,7 @@ func TestResetFeedsPermanentStoreEachRecordOnce(t *testing.T) {
 }
 
 func TestSecondResetKeepsOffsetsWithUnreadableCheckpoints(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("ab")
@@ -99,6 +102,7 @@ func TestSecondResetKeepsOffsetsWithUnreadableCheckpoints(t *testing.T) {
 }
 
 func TestResetRefusesUnfinishedRecordsForPermanentStore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("a")
@@ -140,6 +144,7 @@ func TestRestoreReplacesDamagedCheckpoint(t *testing.T) {
 }
 
 func TestSinkRefusesDamagedCheckpoint(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name)
 	to := &target{}
@@ -173,6 +178,7 @@ func TestExpiredOffsetsDoNotFeedPermanentStoreTwice(t *testing.T) {
 }
 
 func TestResetRefusesToRewindARemovedPermanentStore(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := newCluster(t).create(1, in.Name, out.Name)
 	c.send("ab")

@@ -20,7 +20,7 @@ import (
 
 // These lives consist only of edits, and have no broker, kills or lost records. So they can try many more programs.
 func TestEditsInMemory(t *testing.T) {
-	runInMemory(t, seeds(t, slow.Rounds(5, 60)), returnsAtRandom)
+	runInMemory(t, seeds(t, slow.Rounds(1, 60)), returnsAtRandom)
 }
 
 func returnsAtRandom(m memoryLife, _ int) bool { return m.oneIn(4) }

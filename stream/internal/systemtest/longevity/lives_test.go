@@ -18,7 +18,10 @@ import (
 )
 
 // LEAT_TEST_LIVES is the number of lives, LEAT_SEED the seed of the first one, and LEAT_TEST_STEPS limits the steps to a list of names.
-func TestLives(t *testing.T) { runLives(t, seeds(t, 2), steps, "") }
+func TestLives(t *testing.T) {
+	slow.Extra(t)
+	runLives(t, seeds(t, 2), steps, "")
+}
 
 // These lives share all steps between them. Random lives would need three times as many steps for that.
 func TestEveryStep(t *testing.T) {

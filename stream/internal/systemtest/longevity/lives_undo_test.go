@@ -56,6 +56,7 @@ func unfinishedSteps(m *manifest.Manifest) (steps []int) {
 
 // Each life edits its program twice, undoes the second edit, and deploys it again.
 func TestRollbacksInMemory(t *testing.T) {
+	slow.Extra(t)
 	runInMemory(t, seeds(t, slow.Rounds(3, 15)), returnsTwice)
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 )
@@ -29,6 +30,7 @@ func joins() *topology.Topology {
 // TestUpgradeOfJoins checks that each record that waits in a join's store gets exactly one result. Leat 0.2 had no index of
 // these records.
 func TestUpgradeOfJoins(t *testing.T) {
+	slow.Extra(t)
 	upgrade{dir: "testdata/joins", apps: []string{"joins"}, begin: (*site).beginJoins, finish: (*site).finishJoins}.test(t)
 }
 

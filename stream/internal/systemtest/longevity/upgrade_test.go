@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/internal/rollup/rules"
@@ -39,6 +40,7 @@ var noon = time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)
 // 0.2-after-0.1.zip has the data of 0.1 after 0.2 has run each app for a few seconds without new input, and has then saved
 // it. So it contains what 0.2 leaves unconverted, such as the rollup's cells.
 func TestUpgrade(t *testing.T) {
+	slow.Extra(t)
 	upgrade{dir: "testdata", apps: apps, begin: (*site).begin, finish: (*site).finish}.test(t)
 }
 

@@ -122,6 +122,7 @@ func TestSimulatedBackup(t *testing.T) {
 }
 
 func TestSeedRepeats(t *testing.T) {
+	slow.Extra(t)
 	cfg := Config{Seed: 7, Duration: slow.Size(5*time.Second, 30*time.Second), Backup: true}
 	first, second := Run(cfg), Run(cfg)
 	if first.Trace != second.Trace || first.Events != second.Events || !reflect.DeepEqual(first.Stats, second.Stats) {

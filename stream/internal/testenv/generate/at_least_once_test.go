@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/testenv/model"
 	"github.com/leatlog/leat/stream/internal/testenv/schedule"
 )
@@ -12,6 +13,7 @@ import (
 // Few generated programs have no state, and those are short. This one sorts its input, and again after a repartition, so
 // duplicates meet records that wait for their turn.
 func TestAtLeastOnceLosesNothingInCrashes(t *testing.T) {
+	slow.Extra(t)
 	g := &generator{Rand: rand.New(rand.NewPCG(1, 1)), unit: 1, p: model.Program{
 		{Op: model.From, Disorder: 10},
 		{Op: model.FlatMap, In: []int{0}},

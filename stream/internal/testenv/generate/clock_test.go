@@ -8,7 +8,7 @@ import (
 )
 
 func TestClockPrograms(t *testing.T) {
-	from, to := uint64(0), slow.Rounds[uint64](200, 2000)
+	from, to := uint64(0), slow.Rounds[uint64](40, 2000)
 	if n, _ := fmt.Sscanf(*seeds, "%d-%d", &from, &to); n == 1 {
 		to = from + 1
 	}

@@ -13,6 +13,7 @@ import (
 
 // A pause of a producer lets records miss their turn. Few random programs have that together with the shapes below, so these get many schedules.
 func TestJoinsOfTablesEndRightAfterRecordsOutOfOrder(t *testing.T) {
+	slow.Extra(t)
 	tables := model.Program{0: {Op: "From"}, 1: {Op: "ToTable", In: []int{0}}, 2: {Op: "From"}, 3: {Op: "ToTable", In: []int{2}}}
 	for name, steps := range map[string]model.Program{
 		"foreign key": {

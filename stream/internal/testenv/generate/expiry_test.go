@@ -11,6 +11,7 @@ import (
 
 // These are the arbitrary programs with a rebuild in which other operators see a table's rows expire.
 func TestExpiryPrograms(t *testing.T) {
+	slow.Extra(t)
 	const maxSteps = 14 // larger programs spend most of their time comparing plans
 	withExpiry := func(seed uint64) Case {
 		for random := rand.New(rand.NewPCG(seed, 8)); ; {
@@ -35,6 +36,7 @@ func showsExpiry(g graph) bool {
 }
 
 func TestCutoverWithAnOverdueRow(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 2, Tail: 500, Pace: 2, Schedule: 199866, Raises: 806,
 		Program: model.Program{
@@ -62,6 +64,7 @@ func TestCutoverWithAnOverdueRow(t *testing.T) {
 
 // Partition 1 becomes idle and releases its last record, while the other two still hold theirs.
 func TestCutWaitsForRecordsInASorter(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 3, Tail: 0, Uneven: false, Pace: 0, Schedule: 137979, Drains: false, Stuck: false, Raises: 599,
 		Program: model.Program{

@@ -157,6 +157,7 @@ func TestReadersOfRepartitionedSourceKeepTheirOrder(t *testing.T) {
 
 // The source of a window stops. Its results must still come before the later records that they meet, in a lookup, a join and a longer window.
 func TestQuietSourceFollowsThoseThatItsResultsMeet(t *testing.T) {
+	slow.Extra(t)
 	windows := model.Program{
 		0: {Op: "From"},
 		1: {Op: "From", How: model.How{Quiet: true}},
@@ -234,6 +235,7 @@ func TestLastInASecondAppKeepsTheOrderOfTies(t *testing.T) {
 // A deploy adds a source ahead of the existing one, while one of two records with equal times is in flight. The
 // records used to swap places, because their source's rank changed.
 func TestAddedSourceKeepsTheOrderOfRecordsWithTheSameTime(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 3, Tail: 0, Uneven: false, Pace: 0, Schedule: 337566, Drains: false,
 		Program: model.Program{
@@ -256,6 +258,7 @@ func TestAddedSourceKeepsTheOrderOfRecordsWithTheSameTime(t *testing.T) {
 
 // The rows of a backfill reach a join through several topics. It took each as it came, so a subscription could come between the update of its row and the copy.
 func TestBackfillWaitsForItsTurn(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 2, Tail: 7, Uneven: false, Pace: 2, Schedule: 403473, Drains: false,
 		Program: model.Program{
@@ -314,6 +317,7 @@ func TestJoinWaitsForTwoCallsInARow(t *testing.T) {
 
 // A row of a table that is loaded first changed its foreign key. Two tasks answered, and the answers were not sorted, so the older one could stay.
 func TestLoadedRowsWaitForTheirTurn(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 4, Tail: 500,
 		Program: model.Program{
@@ -350,6 +354,7 @@ func TestUpdatesOfAnUnorderedTableKeepTheirOrder(t *testing.T) {
 // A deploy adds an ordered operator behind a repartition that has unread records. They were sorted by their timestamps,
 // which changed the order of a key for the sink that was there before.
 func TestUnreadRecordsKeepTheirOrderWhenSortingBegins(t *testing.T) {
+	slow.Extra(t)
 	for name, windows := range map[string]model.How{"windows are added": {Added: true}, "windows were there": {}} {
 		c := Case{
 			Partitions: 1, Tail: 7, Schedule: 1, Pace: schedule.Backlog,
@@ -456,6 +461,7 @@ func TestBacklogOfAddedSourceIsRightOrCounted(t *testing.T) {
 }
 
 func TestRebuildKeepsAJoinOpenDownstreamOfWindows(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 3, Tail: 1, Uneven: true, Pace: 0, Schedule: 30390, Drains: false, Raises: 26,
 		Program: model.Program{
@@ -504,6 +510,7 @@ func TestProgramWithMillionsOfResultsIsReplaced(t *testing.T) {
 }
 
 func TestAddedAggregationOrdersALaggingPartition(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 4, Tail: 30, Schedule: 396216,
 		Program: model.Program{
@@ -524,6 +531,7 @@ func TestAddedAggregationOrdersALaggingPartition(t *testing.T) {
 }
 
 func TestAddedAggregationWithALateOutputOrdersALaggingPartition(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 2, Tail: 10800000, Schedule: 605244,
 		Program: model.Program{
@@ -540,6 +548,7 @@ func TestAddedAggregationWithALateOutputOrdersALaggingPartition(t *testing.T) {
 }
 
 func TestIdleRebuildClosesNoWindowAheadOfTheServingProgram(t *testing.T) {
+	slow.Extra(t)
 	hopping := func(size int64) model.Windows {
 		return model.Windows{Kind: "Hopping", Size: size, Advance: size, OnClose: true}
 	}
@@ -558,6 +567,7 @@ func TestIdleRebuildClosesNoWindowAheadOfTheServingProgram(t *testing.T) {
 }
 
 func TestTargetsInATaskThatMergesAnInputWithARepartition(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 2, Tail: 1, Schedule: 766934,
 		Program: model.Program{
@@ -582,6 +592,7 @@ func TestTargetsInATaskThatMergesAnInputWithARepartition(t *testing.T) {
 }
 
 func TestTargetsWithAnAddedProcessor(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 2, Tail: 1, Schedule: 766932,
 		Program: model.Program{
@@ -627,6 +638,7 @@ func TestLookupInADownstreamAppDoesNotReorderTies(t *testing.T) {
 
 // Downstream of a kept Distinct, a lagging partition's record reached the new window too late.
 func TestTargetsWithAKeptDistinct(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 3, Tail: 30, Uneven: false, Pace: 0, Schedule: 311185, Drains: false, Raises: 0,
 		Program: model.Program{
@@ -668,6 +680,7 @@ func TestRecordsInFlightToATableThatTheRebuildLooksUp(t *testing.T) {
 
 // The new output brings both sources into one task, although the second source is ahead.
 func TestMergedTasksKeepALaggingLookupInOrder(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 1, Tail: 1, Uneven: false, Pace: 0, Schedule: 0, Drains: false, Stuck: false, Raises: 0,
 		Program: model.Program{
@@ -693,6 +706,7 @@ func TestMergedTasksKeepALaggingLookupInOrder(t *testing.T) {
 
 // The serving program closes the same windows at different moments in each partition.
 func TestRebuildWaitsForAWindowThatIsPinnedInOnePartition(t *testing.T) {
+	slow.Extra(t)
 	check(t, Case{
 		Partitions: 3, Tail: 500, Uneven: false, Pace: 0, Schedule: 350330, Drains: false, Stuck: false, Raises: 52,
 		Program: model.Program{

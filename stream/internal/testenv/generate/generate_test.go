@@ -35,11 +35,12 @@ func check(t *testing.T, c Case) {
 	}
 }
 
-func TestPrograms(t *testing.T) { checkSeeds(t, ForMemory, slow.Rounds[uint64](30, 400)) }
+func TestPrograms(t *testing.T) { checkSeeds(t, ForMemory, slow.Rounds[uint64](10, 400)) }
 
 func TestSourcePrograms(t *testing.T) { checkSeeds(t, WithSources, slow.Rounds[uint64](10, 100)) }
 
 func TestRepeatInPrograms(t *testing.T) {
+	slow.Extra(t)
 	checkSeeds(t, casesWith(func(s model.Step) bool { return s.How.RepeatIn }), slow.Rounds[uint64](5, 30))
 }
 

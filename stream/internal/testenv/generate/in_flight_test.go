@@ -12,6 +12,7 @@ import (
 
 // These are the arbitrary programs with a deploy, whose previous version gets stuck.
 func TestStuckPrograms(t *testing.T) {
+	slow.Extra(t)
 	withDeploy := func(seed uint64) Case {
 		repartitions := func(s model.Step) bool {
 			return s.Op == model.GroupBy || s.Op == model.Repartition || s.Op == model.Regroup
@@ -29,6 +30,7 @@ func TestStuckPrograms(t *testing.T) {
 
 // Few arbitrary programs have a repartition topic that feeds both a kept store and a rebuilt one, so these cases aim at that.
 func TestSharedTopicPrograms(t *testing.T) {
+	slow.Extra(t)
 	checkSeeds(t, withSharedTopic, slow.Rounds[uint64](20, 100))
 }
 
@@ -77,6 +79,7 @@ func withSharedTopic(seed uint64) Case {
 
 // In these cases, the stuck task also reads a table that a rebuilt store looks up.
 func TestStuckLookupPrograms(t *testing.T) {
+	slow.Extra(t)
 	checkSeeds(t, withStuckLookup, slow.Rounds[uint64](20, 200))
 }
 

@@ -10,7 +10,10 @@ import (
 )
 
 // Few arbitrary programs have a lagging partition at a cutover, so these cases aim at that.
-func TestTargetPrograms(t *testing.T) { checkSeeds(t, withTargets, slow.Rounds[uint64](8, 100)) }
+func TestTargetPrograms(t *testing.T) {
+	slow.Extra(t)
+	checkSeeds(t, withTargets, slow.Rounds[uint64](8, 100))
+}
 
 // withTargets returns a case that adds or rebuilds an order-dependent aggregation in the middle of a backlog.
 func withTargets(seed uint64) Case {

@@ -16,6 +16,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // Only .ci/proof hunts the mutants. These tests notice at once if a change of the code has broken one.
@@ -56,6 +58,7 @@ func TestRowsAreComplete(t *testing.T) {
 // TestEditsTypeCheck checks each edited package against the compiled, unedited packages that it imports. An ordinary
 // build has left those in the cache, so this is much faster than compiling the overlay.
 func TestEditsTypeCheck(t *testing.T) {
+	slow.Extra(t)
 	files, err := plant(root(t), mutants)
 	if err != nil {
 		t.Skip("TestEditsApply reports the edits that don't apply")

@@ -175,6 +175,7 @@ func TestLeavingTheLoopStopsTheWorkers(t *testing.T) {
 
 // TestResultsArriveWhole compares the result of a worker with one that was never sent.
 func TestResultsArriveWhole(t *testing.T) {
+	slow.Extra(t)
 	jobs := func(yield func([]Job) bool) {
 		yield([]Job{{Seed: 1, Duration: slow.Size(5*time.Second, 20*time.Second)}})
 	}

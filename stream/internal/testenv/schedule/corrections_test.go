@@ -190,6 +190,7 @@ func checkCorrections(t *testing.T, plans []*plan.Physical, seed uint64) (interl
 }
 
 func TestCorrectionsConvergeAlongsideInput(t *testing.T) {
+	slow.Extra(t)
 	for name, program := range correctedPrograms {
 		t.Run(name, func(t *testing.T) {
 			var plans []*plan.Physical

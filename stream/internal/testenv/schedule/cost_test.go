@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -14,6 +15,7 @@ import (
 
 // The formula in docs/operations/sizing.md has no term for processes in the commits and in the log. Real processes confirm that up to eight.
 func TestCostOfARecordWithAHundredProcesses(t *testing.T) {
+	slow.Extra(t)
 	top := topology.New()
 	in := top.From(topology.NewTopic("in", serde.String, serde.String))
 	in.GroupBy("by-value", strings.ToUpper).Window(topology.Tumbling(time.Hour)).Count("counts")

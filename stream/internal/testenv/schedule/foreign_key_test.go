@@ -17,6 +17,7 @@ import (
 // A row without a foreign key has no task that it belongs to. Its updates must still keep their order, also if they have missed their turn.
 // Generated programs have no such rows.
 func TestRowsWithoutForeignKeyEndRight(t *testing.T) {
+	slow.Extra(t)
 	p := build(t, func(top *topology.Topology) {
 		customers := top.From(topology.NewTopic("customers", serde.Bytes, serde.String)).ToTable("customers")
 		customerOf := func(order string) []byte {

@@ -140,6 +140,7 @@ func TestOperatorThatCannotGetItsRowsIsRefused(t *testing.T) {
 
 // The previous program reads its partitions at different speeds, and stops in the middle of the backlog.
 func TestRebuildKeepsOrderWhileThePreviousProgramLags(t *testing.T) {
+	slow.Extra(t)
 	const want = "abcdefghijklmnopqrstuvwxyz"
 	all := func(string) string { return "all" }
 	concatenate := func(a, b string) string { return a + b }

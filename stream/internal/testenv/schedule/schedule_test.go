@@ -94,6 +94,7 @@ func TestOnlyPausedProducersChangeResults(t *testing.T) {
 }
 
 func TestSeedDecidesTheRun(t *testing.T) {
+	slow.Extra(t)
 	p := build(t, pricesPerWindow)
 	schedules := map[string]bool{}
 	for seed := range uint64(30) {

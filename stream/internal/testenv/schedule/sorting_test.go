@@ -57,6 +57,7 @@ func expect(t *testing.T, w *schedule.World, want string) {
 }
 
 func TestVersionThatIsBehindInItsPartition(t *testing.T) {
+	slow.Extra(t)
 	for _, c := range []struct {
 		name, key, want string
 		disorder        time.Duration
@@ -153,6 +154,7 @@ func sorts(t *testing.T) *plan.Physical {
 }
 
 func TestReaderFollowsAWriterThatCatchesUp(t *testing.T) {
+	slow.Extra(t)
 	in := schedule.Input{Records: map[string][][]plan.Record{"in": make([][]plan.Record, 4)}}
 	var want []string
 	for n := range int64(90) { // one partition stays empty
