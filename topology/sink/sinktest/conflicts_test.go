@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
 	"github.com/leatlog/leat/topology"
@@ -129,6 +131,23 @@ func (r *rig) firstOffset() int64 {
 	return start
 }
 
+// offsetOf returns the offset of a change in the sink's topic. Each commit's marker takes an offset too, so the result depends
+// on when the app has committed.
+func (r *rig) offsetOf(change string) int64 {
+	r.Helper()
+	var offsets []int64
+	await.True(r, "the sink's topic has "+change, func() bool {
+		r.must(r.client.ReadTopic(r.Context(), waiting.Topic, func(stored *record.Record) error {
+			if fmt.Sprintf("%s=%s", stored.Key, stored.Value) == change {
+				offsets = append(offsets, stored.Offset)
+			}
+			return nil
+		}))
+		return len(offsets) > 0
+	})
+	return offsets[0]
+}
+
 func TestConflictsAreRetriedWithTheLatestValue(t *testing.T) {
 	r := newRig(t)
 	u := newUniqueTable()
@@ -143,6 +162,7 @@ func TestConflictsAreRetriedWithTheLatestValue(t *testing.T) {
 }
 
 func TestConflictsSurviveRestartsAndTrimming(t *testing.T) {
+	slow.Extra(t)
 	r := newRig(t)
 	ahead := r.withClock()
 	u := newUniqueTable()
@@ -157,7 +177,7 @@ func TestConflictsSurviveRestartsAndTrimming(t *testing.T) {
 	r.start(u)
 	r.set("d=4")
 	r.awaitRows(u, "a:1 b:2 c:3 d:4")
-	if start := r.firstOffset(); start != 2 {
+	if start := r.firstOffset(); start != r.offsetOf("a=2") {
 		t.Errorf("the topic starts at %d, want the offset of the first conflict", start)
 	}
 	u.change(func() { delete(u.rows, "a") })
@@ -169,6 +189,7 @@ func TestConflictsSurviveRestartsAndTrimming(t *testing.T) {
 }
 
 func TestConflictsSurviveASavepoint(t *testing.T) {
+	slow.Extra(t)
 	r := newRig(t)
 	u := newUniqueTable()
 	sealed.Edit(&r.config).StopTimeout = time.Second
@@ -208,6 +229,7 @@ func (r *rig) restoreInPlace(dir string) (warnings []string) {
 }
 
 func TestRestoreRepeatsARowThatConflictedAfterTheSave(t *testing.T) {
+	slow.Extra(t)
 	r := newRig(t)
 	u := newUniqueTable()
 	dir := r.saveWhileBehind(u, "a=1", "b=1", "c=3")
@@ -221,6 +243,7 @@ func TestRestoreRepeatsARowThatConflictedAfterTheSave(t *testing.T) {
 }
 
 func TestRestoreSkipsTheWaitingRowsThatWereStoredSince(t *testing.T) {
+	slow.Extra(t)
 	cases := map[string]struct {
 		// between runs before the restore, and returns its warnings.
 		between              func(r *rig, u *uniqueTable, dir string) []string
@@ -267,6 +290,7 @@ func TestRestoreSkipsTheWaitingRowsThatWereStoredSince(t *testing.T) {
 
 // A retry doesn't move the target's position, so nothing shows that a failover has lost it.
 func TestNextWriterRepeatsTheLastRetry(t *testing.T) {
+	slow.Extra(t)
 	r := newRig(t)
 	u := newUniqueTable()
 	r.set("a=1", "b=1", "a=0")
@@ -280,6 +304,7 @@ func TestNextWriterRepeatsTheLastRetry(t *testing.T) {
 }
 
 func TestMoreConflictsThanFitInMemory(t *testing.T) {
+	slow.Extra(t)
 	r := newRig(t)
 	u := newUniqueTable()
 	const lasting = 20 // enough to fill the memory
@@ -307,9 +332,11 @@ func TestLastingConflictFollowsThePolicy(t *testing.T) {
 	r.create(letters.Name)
 	ahead := r.withClock()
 	u := newUniqueTable()
-	r.set("a=1", "b=1")
+	r.set("a=1")
 	r.start(u, topology.OnError(topology.DeadLetter(letters.Name)))
-	r.awaitFailure(`row "b" at offset 1`)
+	r.awaitRows(u, "a:1") // after a commit, so that the offsets in the input and in the sink's topic differ
+	r.set("b=1")
+	r.awaitFailure(fmt.Sprintf(`row "b" at offset %d:`, r.offsetOf("b=1")))
 	ahead.Add(int64(11 * time.Minute))
 	r.awaitDelivery()
 	if end, err := r.client.ListOffset(t.Context(), client.Partition{Topic: letters.Name}, client.LatestOffset); end != 1 {
@@ -318,6 +345,7 @@ func TestLastingConflictFollowsThePolicy(t *testing.T) {
 }
 
 func TestTargetLosesARetry(t *testing.T) {
+	slow.Extra(t)
 	r := newRig(t)
 	u := newUniqueTable()
 	r.set("a=1", "b=1", "a=0")
