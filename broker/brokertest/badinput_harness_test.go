@@ -35,7 +35,8 @@ type attackClass struct {
 
 var attackClasses []attackClass
 
-// quickClasses are the classes that run without LEAT_TEST_SLOW, one of each kind. Each class costs a process.
+// quickClasses are the classes that run with the race detector, one of each kind. Each class costs a process, so the quick
+// suite runs only the first.
 var quickClasses = []string{"slow requests", "corrupt batches", "decompression bombs", "failed login floods", "denied requests",
 	"forged node messages with a key", "groups"}
 
@@ -95,6 +96,9 @@ func runAttacks(t *testing.T) {
 			if !slow.FullSize() {
 				if !slices.Contains(quickClasses, class.name) {
 					slow.Test(t)
+				}
+				if class.name != quickClasses[0] {
+					slow.Extra(t)
 				}
 				t.Parallel()
 			}

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // world rotates logs step by step. Between any two steps, the source may look at the files, and may be restarted. The
@@ -243,6 +245,7 @@ func TestRotationSchemesAgainstAModel(t *testing.T) {
 
 // These files have no banner, because the source can't tell a file of which it has read only the banner from its successor.
 func TestEveryLineArrivesOrItsLossIsReported(t *testing.T) {
+	slow.Extra(t)
 	forEachWorld(t, func(w *world, s scheme, _ int) {
 		w.vandal = &vandal{world: w, destroyed: map[string]bool{}}
 		w.play(s)
@@ -251,6 +254,7 @@ func TestEveryLineArrivesOrItsLossIsReported(t *testing.T) {
 }
 
 func TestFilesThatReturnAreNotReadAgain(t *testing.T) {
+	slow.Extra(t)
 	forEachWorld(t, func(w *world, s scheme, _ int) {
 		w.traveler = &traveler{world: w}
 		w.play(s)
@@ -264,7 +268,10 @@ func TestFilesThatReturnAreNotReadAgain(t *testing.T) {
 }
 
 func forEachWorld(t *testing.T, test func(w *world, s scheme, seed int)) {
-	const seeds = 15
+	seeds := 3
+	if slow.Thorough() {
+		seeds = 15
+	}
 	for name, scheme := range schemes {
 		for seed := range seeds {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {

@@ -53,7 +53,7 @@ var changeCases = []struct {
 
 func TestCopyEqualsTheTable(t *testing.T) {
 	t.Parallel()
-	for _, c := range changeCases {
+	for _, c := range slow.Sample(4, changeCases) {
 		for _, running := range slow.Size([]bool{false}, []bool{false, true}) {
 			t.Run(fmt.Sprintf("%s, running=%t", c.name, running), func(t *testing.T) {
 				t.Parallel()
@@ -98,6 +98,7 @@ func TestChangesDuringTheSnapshotArriveOnce(t *testing.T) {
 }
 
 func TestRewriteAtTheStartOfAReloadDeletesNoRows(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := copied(t, newDatabase(t))
 	r.db.Query(t, `ALTER TABLE items ALTER v TYPE varchar(9)`)
@@ -113,6 +114,7 @@ func TestRewriteAtTheStartOfAReloadDeletesNoRows(t *testing.T) {
 }
 
 func TestChangesNameTheirTransaction(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := copied(t, newDatabase(t))
 	before := strings.Trim(r.db.Query(t, `SELECT pg_current_wal_insert_lsn()`), "[]")
@@ -127,6 +129,7 @@ func TestChangesNameTheirTransaction(t *testing.T) {
 }
 
 func TestTruncateHasItsCommitTime(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := copied(t, newDatabase(t))
 	r.db.Query(t, `TRUNCATE items; INSERT INTO items VALUES (1, 'c')`)
@@ -137,6 +140,7 @@ func TestTruncateHasItsCommitTime(t *testing.T) {
 }
 
 func TestOmittedTOASTValueIsNeverEmitted(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items+`UPDATE items SET v = `+largeText)
 	r.start()
@@ -187,6 +191,7 @@ func TestReloadWaitsUntilItsCauseIsVisible(t *testing.T) {
 }
 
 func TestNewFieldIsBackfilled(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	r := newRig(t, newDatabase(t), items+`UPDATE items SET other = 7`)
 	r.start()
@@ -208,6 +213,7 @@ func resume[Row any](r *rig) []source.Record[int, Row] {
 }
 
 func TestCompositeKey(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	type key struct {
 		Line    int

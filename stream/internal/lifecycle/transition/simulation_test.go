@@ -173,11 +173,17 @@ func (r *run) isQuiet() bool {
 	return isOver && !mayChange && r.group.joining == nil && slices.Contains(r.winners, r.record.Program)
 }
 
+// quickScenarios has a scenario for each kind of change. They have few processes, so they have few steps.
+var quickScenarios = []string{"rolling update", "stopped app", "canary", "rescaling update", "save", "refused command"}
+
 // TestFaultAtEveryStep kills and freezes each participant before each of its steps. Only the recorded generation may ever
 // write, each commit must rest on offsets that are still true, and in the end the right version must serve without help.
 func TestFaultAtEveryStep(t *testing.T) {
 	for _, s := range scenarios() {
 		t.Run(s.name, func(t *testing.T) {
+			if !slices.Contains(quickScenarios, s.name) {
+				slow.Extra(t)
+			}
 			runs := 0
 			for seed := range uint64(slow.Rounds(1, 7)) {
 				nodes, err := simulate(s, seed, fault{})

@@ -90,7 +90,9 @@ func tryAll(t *testing.T, template string, forgeries []forgery, actions []action
 func FuzzForgeries(f *testing.F) {
 	template, actions := newTemplate(f), allActions(f)
 	for i := range byte(len(actions)) {
-		f.Add(i, []byte{i, 0, 5 * i, 7 * i})
+		if i == 0 || slow.Thorough() {
+			f.Add(i, []byte{i, 0, 5 * i, 7 * i})
+		}
 	}
 	f.Fuzz(func(t *testing.T, chosen byte, input []byte) {
 		var forgeries []forgery

@@ -34,6 +34,7 @@ var exempt = map[string]string{
 
 // A new operator or option needs a meaning in package model, and a place in the generator.
 func TestGeneratorUsesTheWholeDSL(t *testing.T) {
+	slow.Extra(t)
 	dsl, used := usesOfDSL(t)
 	exempted := map[string]bool{}
 	for _, names := range exempt {
