@@ -1,7 +1,6 @@
 package generate
 
 import (
-	"regexp"
 	"slices"
 	"testing"
 
@@ -432,10 +431,9 @@ func TestTimerFiresAgainAfterRewindWhileIdle(t *testing.T) {
 	})
 }
 
-// A deploy adds a source with a backlog to a task that is already far ahead. This still differs from the model, see
-// "Known differences" in docs/contributing/generator.md. It must at least be counted.
-func TestBacklogOfAddedSourceIsRightOrCounted(t *testing.T) {
-	c := Case{
+// A deploy adds a source with a backlog to a task that is already far ahead. The source's results must keep their turns.
+func TestBacklogOfAddedSourceKeepsItsOrder(t *testing.T) {
+	check(t, Case{
 		Partitions: 1, Tail: 500,
 		Program: model.Program{
 			0:  {Op: "From", Salt: 355},
@@ -454,10 +452,7 @@ func TestBacklogOfAddedSourceIsRightOrCounted(t *testing.T) {
 		Input: []model.Event{
 			{Source: 1, Key: "e", Value: "v29", Time: 1215},
 		},
-	}
-	if err := c.Check(); err != nil && !regexp.MustCompile(`; [1-9]\d* out of order`).MatchString(err.Error()) {
-		t.Fatal(err)
-	}
+	})
 }
 
 func TestRebuildKeepsAJoinOpenDownstreamOfWindows(t *testing.T) {
