@@ -151,8 +151,12 @@ type Context interface {
 	Deployment() *Deployment
 	// Began returns a store's entry in [Deployment.Began], or a later time if the task has since had to skip input.
 	Began(store string) (time int64, found bool)
-	// ExpiredUntil returns the deadline up to which a table's rows had been removed at the last commit, or NoTime.
+	// ExpiredUntil returns the deadline up to which a table's rows had been removed at the last commit, or NoTime. For the
+	// table's index, it returns the earliest deadline that was left.
 	ExpiredUntil(store string) int64
+	// CommittedTurn returns the latest turn that some sources had reached at the last commit, or that the task had promised for
+	// some sinks. Its Time is [NoTime] if there is none.
+	CommittedTurn(sources, sinks []int) Turn
 	// NoteTime says that the current input record counts at an event time that [Context.Advance] didn't receive. A later deploy
 	// then knows which windows need the record.
 	NoteTime(time int64)

@@ -20,6 +20,7 @@ func (Context) Rewound() int64                           { return 0 }
 func (Context) Deployment() *plan.Deployment             { return &plan.Deployment{} }
 func (Context) Began(string) (int64, bool)               { return 0, false }
 func (Context) ExpiredUntil(string) int64                { return plan.NoTime }
+func (Context) CommittedTurn(_, _ []int) plan.Turn       { return plan.Turn{Time: plan.NoTime} }
 func (Context) NoteTime(int64)                           {}
 func (Context) HasBackfill(string) bool                  { return false }
 func (Context) IsRebuild() bool                          { return false }

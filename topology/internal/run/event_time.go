@@ -1,6 +1,7 @@
 package run
 
 import (
+	"math"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -231,6 +232,17 @@ func (e *EventTime) behind(latest plan.Turn) (_ plan.Turn, outOfOrder bool) {
 // then by the path that the caller adds with [EventTime.WithKey] or [EventTime.WithArrival].
 func (e *EventTime) Timer(n *graph.Node, time, group int64) plan.Stamp {
 	return plan.Stamp{Turn: plan.Turn{Time: time, Rank: e.Rank(n), Offset: group}, Origin: plan.Created}
+}
+
+// afterSources returns a turn that sorts after all source records of a time, and before the timers of that time.
+func (e *EventTime) afterSources(g *graph.Graph, time int64) plan.Turn {
+	turn := plan.Turn{Time: time, Partition: math.MaxInt32}
+	for _, n := range g.Nodes {
+		if n.Role == prop.Source && n.MergedInto == graph.None {
+			turn.Rank = max(turn.Rank, e.Rank(n))
+		}
+	}
+	return turn
 }
 
 // WithKey extends a timer's stamp so that it sorts within its group by numbers, and then by key.

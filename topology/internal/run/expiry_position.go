@@ -1,6 +1,9 @@
 package run
 
 import (
+	"math"
+	"slices"
+
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -8,38 +11,91 @@ import (
 // ExpiryPosition tracks how far a table with an event-time TTL has removed its rows. The task commits it, so that a
 // rebuild can remove the same rows. All times are deadlines: a row's timestamp plus the TTL.
 type ExpiryPosition struct {
-	time *EventTime
+	i    *Instance
 	node *node
 	// No row after reached has been removed, and no row before next is left. They are valid if isKnown is set.
 	reached, next int64
 	isKnown       bool
+	// overdue is the turn for the rows whose deadlines the task had passed before it started, see [ExpiryPosition.Open]. Its Time
+	// is the last of those deadlines, or plan.NoTime.
+	overdue plan.Turn
 }
 
 // TrackExpiry returns the position that the task commits for a node's table.
 func (i *Instance) TrackExpiry(n *graph.Node) *ExpiryPosition {
 	own := i.nodes.byID[n.ID]
-	own.expiry = &ExpiryPosition{time: &i.Time, node: own}
+	own.expiry = &ExpiryPosition{i: i, node: own, overdue: plan.Turn{Time: plan.NoTime}}
 	return own.expiry
 }
 
-// Removed records that a row's timer has fired.
-func (p *ExpiryPosition) Removed(deadline int64) { p.reached = max(p.reached, deadline) }
-
-// Timer returns the stamp for the removal of a row. After a deploy has shortened the TTL, a deadline can precede the
-// committed position. Such rows are removed at that position, because the operators downstream have already passed their deadlines.
-func (p *ExpiryPosition) Timer(deadline int64) plan.Stamp {
-	n := p.node.Node
-	if reached := p.time.ctx.ExpiredUntil(n.Store.Name); deadline < reached {
-		return p.time.Timer(n, reached, deadline)
+// Open finds out whether rows are overdue. first is the table's earliest deadline, 0 if that isn't known yet, or [Never].
+//
+// Suppose that the task has reached 12:30, and a deploy shortens the TTL from an hour to ten minutes. A row from 12:00 should have
+// expired at 12:10, but the tasks downstream have passed that turn. They would process its tombstone at once, perhaps before
+// the row's last update, or before a copy of the table has removed the row. So such rows expire at 12:30 instead: after that
+// time's records, and before its timers.
+//
+// A late timer alone doesn't make a row overdue. If the last commit has left it for later, it has also held the watermark back.
+func (p *ExpiryPosition) Open(first int64) {
+	table := p.node.Store.Name
+	reached := p.i.Ctx.ExpiredUntil(table)
+	next := p.i.Ctx.ExpiredUntil(table + plan.IndexSuffix)
+	if next == plan.NoTime {
+		next = Never
 	}
-	return p.time.Timer(n, deadline-1, 0)
+	limit := next - 1
+	if next < reached { // the last run has stopped among the overdue rows
+		limit = reached
+	}
+	if first > limit {
+		return
+	}
+	published := p.published()
+	until := min(max(reached, published.Time), limit)
+	if first > until {
+		return
+	}
+	p.overdue = p.i.Time.afterSources(p.i.Graph, until)
+	if published.Time == until && published.Compare(&p.overdue) > 0 {
+		p.overdue = published
+	}
+	p.reached = until
+}
+
+// published returns the latest turn that the tasks downstream of the table may have passed.
+func (p *ExpiryPosition) published() plan.Turn {
+	g := p.i.Graph
+	var sinks []int
+	for _, id := range p.i.part.Sinks {
+		if slices.Contains(g.Upstream(g.Nodes[id]), p.node.Node) {
+			sinks = append(sinks, p.i.sinks[id])
+		}
+	}
+	return p.i.Ctx.CommittedTurn(g.SourceIndexes(p.i.part, p.node.Node, (*graph.Node).Senders), sinks)
+}
+
+// Remove records that a row's timer has fired, and returns the stamp for the row's tombstone. Overdue rows share one turn, and
+// sort within it as their timers fire.
+func (p *ExpiryPosition) Remove(deadline int64, key string) plan.Stamp {
+	p.reached = max(p.reached, deadline)
+	e := &p.i.Time
+	if deadline > p.overdue.Time {
+		return e.WithKey(e.Timer(p.node.Node, deadline-1, 0), key)
+	}
+	const afterAllSteps = math.MaxInt64
+	stamp := e.WithKey(plan.Stamp{Turn: p.overdue, Origin: plan.Created}, key, afterAllSteps, deadline, int64(e.Rank(p.node.Node)))
+	stamp.Path = p.overdue.Path + stamp.Path
+	return stamp
 }
 
 // Flushed records the earliest deadline that is left at a flush, or [Never].
 func (p *ExpiryPosition) Flushed(next int64) {
-	watermark := p.node.bounds.clamp(p.time.whole.out.Time)
+	watermark := p.node.bounds.clamp(p.i.Time.whole.out.Time)
 	p.reached = max(p.reached, min(watermark, next-1))
 	p.next = next
+	if next == p.overdue.Time { // without this, the next run couldn't tell that the rows are overdue
+		p.next--
+	}
 	p.isKnown = true
 }
 

@@ -122,6 +122,19 @@ func (t *Task) closedWindows() (closed checkpoint.ClosedWindows) {
 // ExpiredUntil implements plan.Context.
 func (c taskContext) ExpiredUntil(store string) int64 { return c.t.committed.Closed.Of(store) }
 
+// CommittedTurn implements plan.Context.
+func (c taskContext) CommittedTurn(sources, sinks []int) plan.Turn {
+	latest := noTurn
+	for _, index := range sources {
+		latest = laterTurn(latest, c.t.sources[index].committed.Task.LatestTurn)
+	}
+	for _, index := range sinks {
+		promised, _ := c.t.committed.Promises.For(c.t.sinks[index].topic)
+		latest = laterTurn(latest, plan.Turn{Time: promised.Time})
+	}
+	return latest
+}
+
 // owesClosedWindows reports whether the task has to commit just to record that empty windows have closed. Only
 // rebuilds need to know, so the commit can wait a few seconds. Without it, a rebuild that puts records into these
 // windows would treat them as still open, and they would be emitted as new results.

@@ -176,11 +176,13 @@ func (m *machine) deploy(d Deploy, next Program) {
 	for _, id := range d.Corrected {
 		m.nodes[id].correct(d)
 	}
+	var withNewTTL []*node
 	for id, n := range m.nodes {
 		if d.Actions[id] == Keep && n.scheduleExpiry != nil && n.TTL != d.From[id].TTL {
-			n.applyTTL()
+			withNewTTL = append(withNewTTL, n)
 		}
 	}
+	applyTTLs(withNewTTL)
 }
 
 // changeJoins prepares the stream joins for the next program, and returns the kept ones that get other terms.

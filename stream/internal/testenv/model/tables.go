@@ -45,11 +45,26 @@ func (n *node) store() (write func(Record)) {
 	}
 }
 
-// applyTTL gives a table's rows the deadlines of a new time-to-live. Overdue rows expire at once, the oldest first.
-func (n *node) applyTTL() {
-	byAge := func(a, b Record) int { return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Key, b.Key)) }
-	for _, r := range slices.SortedFunc(maps.Values(n.rows), byAge) {
-		n.scheduleExpiry(r)
+// applyTTLs gives some tables' rows the deadlines of a new time-to-live. Overdue rows expire at once, in the order in which their
+// timers would have fired.
+func applyTTLs(tables []*node) {
+	type row struct {
+		Record
+		table *node
+	}
+	var rows []row
+	for _, n := range tables {
+		for _, r := range n.rows {
+			rows = append(rows, row{r, n})
+		}
+	}
+	slices.SortFunc(rows, func(a, b row) int {
+		return cmp.Or(cmp.Compare(a.Time+a.table.TTL, b.Time+b.table.TTL), a.table.id-b.table.id, cmp.Compare(a.Key, b.Key))
+	})
+	for _, r := range rows {
+		if r.table.rows[r.Key] == r.Record { // an earlier tombstone may have changed the row
+			r.table.scheduleExpiry(r.Record)
+		}
 	}
 }
 

@@ -50,8 +50,18 @@ func (x *expiry) expired(timestamp int64) bool {
 	return fires < now.Time || (fires == now.Time && x.cache.I.Time.Rank(x.node) < now.Rank && now.Rank != plan.LastRank)
 }
 
-// Open determines how much of the table the index covers.
-func (x *expiry) Open() error { return x.coverage.Open() }
+// Open determines how much of the table the index covers, and whether a new TTL has made rows overdue.
+func (x *expiry) Open() error {
+	if err := x.coverage.Open(); err != nil || x.position == nil {
+		return err
+	}
+	first, err := x.Due()
+	if err != nil {
+		return err
+	}
+	x.position.Open(first)
+	return nil
+}
 
 // trackRow makes sure that the index has an entry for a stored row.
 func (x *expiry) trackRow(key, row []byte) error {
@@ -138,8 +148,7 @@ func (x *expiry) Fire() error {
 	case e.Timestamp <= timestamp:
 		deadline := timestamp + x.ttl.MS
 		if x.position != nil {
-			c.I.Stamp = c.I.Time.WithKey(x.position.Timer(deadline), e.Raw)
-			x.position.Removed(deadline)
+			c.I.Stamp = x.position.Remove(deadline, e.Raw)
 		} else if !x.ttl.Wall {
 			c.I.Stamp = c.I.Time.WithKey(c.I.Time.Timer(x.node, deadline-1, 0), e.Raw)
 		}
