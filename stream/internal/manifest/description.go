@@ -38,7 +38,15 @@ type Description struct {
 }
 
 // Operator returns the named operator, or nil.
-func (d *Description) Operator(name string) *Operator { return find(d.Operators, name) }
+func (d *Description) Operator(name string) *Operator {
+	// Each step of a walk through the graph ends here. The generic find would copy every operator that it passes.
+	for i := range d.Operators {
+		if d.Operators[i].Name == name {
+			return &d.Operators[i]
+		}
+	}
+	return nil
+}
 
 // Store returns the named store, or nil if the program doesn't use it.
 func (d *Description) Store(name string) *Store { return find(d.Stores, name) }
