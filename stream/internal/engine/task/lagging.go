@@ -8,11 +8,12 @@ import "github.com/leatlog/leat/internal/plan"
 // 12:03 would be joined with an outdated price.
 //
 // So until a task has passed the turn with which it started, each ordered source keeps its own latest turn, and saves
-// that turn in its checkpoint.
+// that turn in its checkpoint. That is necessary even if the other sources are unordered, because their checkpoints have a
+// latest turn too.
 
 // mayLag reports whether a source still keeps its own latest turn.
 func (t *Task) mayLag(s *source) bool {
-	return !t.time.hasAdvanced && s.spec.Ordered && len(t.merge.ordered) > 1
+	return !t.time.hasAdvanced && s.spec.Ordered && len(t.merge.sources) > 1
 }
 
 // LatestOf is like Latest, for operators that only receive the records of some sources.

@@ -281,6 +281,12 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 		if c.correctsUpdates(id) && from.kind == aStream {
 			from.kind = aTable
 		}
+		if from.kind == aStream && c.missesPreloadedInput(id) {
+			if !(graph{c.Program, shapes}).isTableOutput(id) {
+				continue
+			}
+			from.kind = aTable
+		}
 		if _, mayBeResent := (graph{c.Program, shapes}).windowsOf(id); mayBeResent && c.Deployed != nil {
 			from = from.asRows()
 		}

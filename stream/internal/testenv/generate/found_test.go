@@ -769,3 +769,40 @@ func TestRecordThatWaitsAtTheEnd(t *testing.T) {
 		Input: []model.Event{{Key: "c", Value: "v41", Time: 1710892800078}},
 	})
 }
+
+// The source that is far ahead needs no order, so the added source is the task's only ordered one.
+func TestBacklogKeepsItsOrderBesideAnUnorderedSource(t *testing.T) {
+	check(t, Case{
+		Partitions: 1,
+		Program: model.Program{
+			0: {Op: "From", Salt: 67},
+			1: {Op: "Process", In: []int{0}, Salt: 361, How: model.How{Added: true}},
+			2: {Op: "Repartition", In: []int{0}, Salt: 807},
+			3: {Op: "Process", In: []int{1, 2}, Salt: 888},
+			4: {Op: "To", In: []int{3}, Salt: 668},
+			5: {Op: "From", Salt: 718},
+			6: {Op: "To", In: []int{5}, Salt: 731},
+			7: {Op: "Merge", In: []int{1, 5}, Salt: 947},
+			8: {Op: "To", In: []int{7}, Salt: 694},
+		},
+		Input: []model.Event{{Key: "b", Value: "v2", Time: 1206}, {Value: "v3", Time: 1207}},
+	})
+}
+
+// The keyed output makes a rebuild read the added source. So the table's other output begins with the table's rows.
+func TestAddedTableThatARebuildFills(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 1,
+		Program: model.Program{
+			0: {Op: "From", Salt: 683},
+			1: {Op: "ToTable", In: []int{0}, Salt: 693, How: model.How{Added: true}},
+			2: {Op: "Updates", In: []int{1}, Salt: 96},
+			3: {Op: "To", In: []int{2}, Salt: 487},
+			4: {Op: "From", Salt: 897},
+			5: {Op: "To", In: []int{4}, Salt: 363},
+			6: {Op: "Merge", In: []int{2, 4}, Salt: 655},
+			7: {Op: "To", In: []int{6}, Salt: 330, How: model.How{Form: 177033}},
+		},
+		Input: []model.Event{{Key: "a", Value: "v1", Time: 1002}, {Key: "a", Value: "v3", Time: 1065}},
+	})
+}
