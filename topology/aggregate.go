@@ -2,7 +2,6 @@ package topology
 
 import (
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
@@ -307,7 +306,7 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 		if n.ClockIdleMS == 0 {
 			t.mistake(name, "the idle time is %v: it must be at least 1ms", *o.idle)
 		}
-		timing.BehindClock = slices.ContainsFunc(t.graph.Upstream(t.graph.Nodes[g.out.node]), releasesByTheClock)
+		timing.BehindClock = t.upstream.releasesByTheClock(t.graph.Nodes[g.out.node])
 		n.Windows.IdleMS = n.ClockIdleMS
 		n.Clock = prop.ClockWhenIdle
 		n.Detail += " or when idle for " + o.idle.String()

@@ -27,12 +27,13 @@ type rebuildEditor struct {
 
 // readChangelogs adds the nodes that read some changelogs. whole is the graph from before all edits.
 func (e rebuildEditor) readChangelogs(whole *graph.Graph, inputs []plan.ChangelogInput) {
+	sources := run.NewPaths(whole, e.t.code).Sources
 	for _, in := range inputs {
 		id := slices.IndexFunc(whole.Nodes, func(n *graph.Node) bool { return n.Store != nil && n.Store.Name == in.Store })
 		var owner plan.RowOwner
 		original := whole.Nodes[id]
 		if in.IsHashed {
-			owner = e.t.routing(whole, original, original.Routing.Owner).Owner
+			owner = e.t.routing(whole, sources, original, original.Routing.Owner).Owner
 		}
 		e.connect(e.g.Nodes[id], in, owner)
 	}
@@ -101,7 +102,7 @@ func (e rebuildEditor) replaceInput(table, source *graph.Node, rows run.Compile)
 	decoder.Inputs = []int{source.ID}
 	decoder.Timed = true
 
-	table.Inputs = []int{e.add(decoder, run.Code{Compile: rows}).ID}
+	e.g.SetInputs(table, []int{e.add(decoder, run.Code{Compile: rows}).ID})
 	table.Properties = graph.PlainTables
 	table.TTL = plan.TTL{}
 	e.t.code[table.ID].Compile = e.t.code[table.ID].Copy

@@ -11,23 +11,45 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/pass"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/serde"
 )
 
+// planner converts a compiled graph into a physical plan. It holds what it has to know about many of the nodes.
+type planner struct {
+	*Topology
+	g      *graph.Graph
+	topics graph.Topics
+	paths  *run.Paths
+	// senders finds the sources whose records flow to a node.
+	senders      *graph.Sources
+	meeting      map[int]bool
+	expectations [][]plan.Expectation // by sub-topology
+	skipsUpdates func(*graph.Node) bool
+	// followsDiscardedWindows reports whether a node, or a node upstream, has the option DiscardClosed.
+	followsDiscardedWindows func(*graph.Node) bool
+}
+
 // plan converts a compiled graph into a physical plan.
 func (t *Topology) plan(g *graph.Graph) *plan.Physical {
+	planner := &planner{
+		Topology: t, g: g, topics: g.Topics(), paths: run.NewPaths(g, t.code), senders: g.SourcesInTask((*graph.Node).Senders),
+		meeting: pass.Meeting(g), expectations: t.expectationsOf(g), skipsUpdates: pass.SkipsUpdates(g),
+		followsDiscardedWindows: walk.Reaches(g.SendersOf, func(n *graph.Node) bool { return n.DiscardsClosed }),
+	}
 	p := &plan.Physical{Globals: slices.Clone(t.globalTopics), Declared: maps.Clone(t.declared), Entities: slices.Clone(t.entities),
 		Schemas: slices.Clone(t.schemas), Recoders: maps.Clone(t.recoders), Exceptions: exceptionsOf(g), Dropped: t.droppedNames()}
 	p.Decoded = maps.Clone(t.decoded)
-	t.linkKeyedOutputs(g)
+	g.FindLookups()
+	planner.linkKeyedOutputs()
 	for _, n := range g.Nodes {
 		n.ToEntity = n.Role == prop.Sink && entityinfo.Commands.IsOfAny(t.entities, n.Topic)
 	}
 	for id := range g.SubTopologies {
-		p.SubTopologies = append(p.SubTopologies, t.subTopology(g, id))
+		p.SubTopologies = append(p.SubTopologies, planner.subTopology(id))
 	}
 	graces := plan.GracesOf(p.SubTopologies)
 	for id := range p.SubTopologies {
@@ -42,20 +64,17 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 	for _, part := range g.SubTopologies {
 		for _, group := range part.Copartitioned {
+			mismatches := t.keyMismatches(g, part.Sources, group)
 			for _, j := range group {
 				own := g.Nodes[part.Sources[j]]
-				keys := t.code[own.Origin].Topic.KeyType()
-				k := slices.IndexFunc(group, func(k int) bool {
-					other := g.Nodes[part.Sources[k]]
-					return t.code[other.Origin].Topic.KeyType() == keys && t.topicOf(g, other).KeyFormat != t.topicOf(g, own).KeyFormat
-				})
-				if k < 0 {
+				k, isMismatched := mismatches[j]
+				if !isMismatched {
 					continue
 				}
-				partner := g.Nodes[part.Sources[group[k]]]
+				partner := g.Nodes[part.Sources[k]]
 				remedy := "repartition with KeySerde, passing that topic's key serde"
 				if own.Role != prop.Repartition {
-					if partner.Role == prop.Repartition || group[k] > j { // report the mismatch only once, at the partner
+					if partner.Role == prop.Repartition || k > j { // report the mismatch only once, at the partner
 						continue
 					}
 					remedy += ", or use serde.WithName if both serdes write the same bytes"
@@ -70,7 +89,34 @@ func (t *Topology) checkKeySerdes(g *graph.Graph) (problems []pass.Problem) {
 	return problems
 }
 
-func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
+// keyMismatches returns, for each member of a co-partitioned group, the first member that encodes the same type of key differently.
+// The members are indexes into sources.
+func (t *Topology) keyMismatches(g *graph.Graph, sources, group []int) map[int]int {
+	byType := map[any][]int{}
+	for _, j := range group {
+		keys := t.code[g.Nodes[sources[j]].Origin].Topic.KeyType()
+		byType[keys] = append(byType[keys], j)
+	}
+	mismatches := map[int]int{}
+	for _, members := range byType {
+		first := t.topicOf(g, g.Nodes[sources[members[0]]]).KeyFormat
+		differs := func(j int) bool { return t.topicOf(g, g.Nodes[sources[j]]).KeyFormat != first }
+		other := slices.IndexFunc(members, differs)
+		if other < 0 {
+			continue
+		}
+		for _, j := range members {
+			mismatches[j] = members[other]
+			if differs(j) {
+				mismatches[j] = members[0]
+			}
+		}
+	}
+	return mismatches
+}
+
+func (t *planner) subTopology(id int) plan.SubTopology {
+	g := t.g
 	part := &g.SubTopologies[id]
 	s := plan.SubTopology{ID: id, Copartitioned: part.Copartitioned, RowFormats: map[string]*plan.RowFormat{}, Types: map[string][]plan.StoredType{}}
 	for _, source := range part.Sources {
@@ -83,23 +129,25 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			Partitioner: record.Partitioner(n.Partitioner), Keyed: n.Keyed && !n.FromChangelog, FromChangelog: n.FromChangelog,
 			Guards: n.Guards, LoadFirst: n.LoadFirst, Timed: n.Timed || (n.ReadsTurns && n.Role == prop.Source), Ordered: n.Merged,
 			Held: n.Held, Follows: n.Role == prop.Source && (n.Awaited || len(leaders) > 0), Leaders: leaders, Leads: n.Leads, Rank: n.Rank,
-			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, HasSnapshot: n.HasSnapshot, Written: pass.IsWritten(g, n), Feedback: n.Feedback,
-			Meets: pass.Meets(g, n)})
+			DisorderMS: n.Disorder.Milliseconds(), TakesOver: n.Handover, HasSnapshot: n.HasSnapshot, Written: len(t.topics.Feeding(n)) > 0, Feedback: n.Feedback,
+			Meets: t.meeting[n.ID]})
 		if topic := t.code[n.Origin].Topic; n.Role == prop.Source && topic != nil {
 			s.Sources[len(s.Sources)-1].LimitsAhead = topic.Ahead != nil
 		}
 	}
 	sinks := map[int]int{}
+	sourceIndexes := part.SourceIndexes()
 	for _, sink := range part.Sinks {
 		n := g.Nodes[sink]
 		sinks[sink] = len(s.Sinks)
 		n.Compacted = n.Role == prop.Sink && t.declared[n.Topic].Compacted
-		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(g, n), Operator: n.Name, Feeds: feedsOf(g, part, n), Overwrites: run.Overwrites(g, t.code, sink) != "",
-			SkipsUpdates: pass.SkipsUpdates(g, n), HandsOver: n.Handover, OrdersKeyless: g.Nodes[n.Origin].OrdersKeyless})
+		s.Sinks = append(s.Sinks, plan.Sink{Topic: t.topicOf(g, n), Operator: n.Name, Feeds: t.feedsOf(n, sourceIndexes),
+			Overwrites:   n.Role == prop.Sink && t.paths.Overwrites(sink) != "",
+			SkipsUpdates: t.skipsUpdates(n), HandsOver: n.Handover, OrdersKeyless: g.Nodes[n.Origin].OrdersKeyless})
 	}
 	deadLetters := map[string]int{}
 	letters := func(n *graph.Node) {
-		for _, topic := range slices.Concat(n.DeadLetters(), run.KeepsExpiredIn(g, n), run.RedrivesThrough(g, n)) {
+		for _, topic := range slices.Concat(n.DeadLetters(), t.paths.KeepsExpiredIn(n), t.paths.RedrivesThrough(n)) {
 			if _, known := deadLetters[topic]; known || g.WithoutEffects {
 				continue
 			}
@@ -110,12 +158,12 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 	for _, source := range part.Sources {
 		letters(g.Nodes[source])
 		if g.Nodes[source].Role == prop.Repartition && g.Nodes[source].SubTopology != id {
-			s.Operators = append(s.Operators, t.describe(g, g.Nodes[source], id))
+			s.Operators = append(s.Operators, t.describe(g.Nodes[source], id))
 		}
 	}
 	for _, node := range part.Nodes {
 		letters(g.Nodes[node])
-		s.Operators = append(s.Operators, t.describe(g, g.Nodes[node], id))
+		s.Operators = append(s.Operators, t.describe(g.Nodes[node], id))
 	}
 	for _, node := range part.Stores {
 		s.Stores = append(s.Stores, *g.Nodes[node].Store)
@@ -125,8 +173,8 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 			s.Stores = append(s.Stores, *index)
 		}
 	}
-	s.Expectations = t.expectationsOf(g, id)
-	s.Routings = t.routings(g, part)
+	s.Expectations = t.expectations[id]
+	s.Routings = t.routings(g, t.paths.Sources, part)
 	code := t.code[:len(t.code):len(t.code)] // exclude operators that are added later
 	s.NewUsing = func(ctx plan.Context, registry *serde.Registry) (plan.Processor, error) {
 		return run.New(ctx, g, part, code, sinks, deadLetters, registry)
@@ -136,11 +184,14 @@ func (t *Topology) subTopology(g *graph.Graph, id int) plan.SubTopology {
 }
 
 // feedsOf returns the indexes of the sources upstream of a sink node, or nil if the sink doesn't track event time.
-func feedsOf(g *graph.Graph, part *graph.SubTopology, sink *graph.Node) []int {
+func (t *planner) feedsOf(sink *graph.Node, sourceIndexes map[int]int) (indexes []int) {
 	if !sink.Timed {
 		return nil
 	}
-	return g.SourceIndexes(part, sink, (*graph.Node).Senders)
+	for _, source := range t.senders.Before(sink) {
+		indexes = append(indexes, sourceIndexes[source])
+	}
+	return indexes
 }
 
 func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
@@ -173,14 +224,15 @@ func (t *Topology) topicOf(g *graph.Graph, n *graph.Node) plan.Topic {
 
 // describe describes an operator as it appears in sub-topology id. A repartition appears in two sub-topologies: one
 // writes its topic, and the other reads it.
-func (t *Topology) describe(g *graph.Graph, n *graph.Node, id int) plan.Operator {
+func (t *planner) describe(n *graph.Node, id int) plan.Operator {
+	g := t.g
 	o := plan.Operator{Name: n.Name, KindLabel: string(n.Kind), Topic: n.Topic, Detail: n.Detail, TTL: n.TTL, Chain: g.Nodes[n.Chain].Name}
 	o.Properties = n.Properties
 	o.Traits = n.Traits
 	o.Joins = joinsRecords(n)
 	o.WaitMS = n.Wait.Milliseconds()
 	if n.Role == prop.Sink {
-		o.Output = t.outputOf(g, n)
+		o.Output = t.outputOf(n)
 	}
 	for _, input := range n.Inputs {
 		o.Inputs = append(o.Inputs, g.Nodes[input].Name)

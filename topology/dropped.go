@@ -38,16 +38,20 @@ func (t *Topology) droppedNames() (names []string) {
 
 // checkDropped reports dropped stores that the topology still uses.
 func (t *Topology) checkDropped(g *graph.Graph) (problems []pass.Problem) {
+	owners := map[string]*graph.Node{}
+	for _, n := range slices.Backward(g.Nodes) {
+		if n.Store != nil {
+			owners[strings.TrimSuffix(n.Store.Name, n.StoreSuffix)] = n
+		}
+	}
 	for _, dropped := range t.dropped {
-		i := slices.IndexFunc(g.Nodes, func(n *graph.Node) bool {
-			return n.Store != nil && strings.TrimSuffix(n.Store.Name, n.StoreSuffix) == dropped.name
-		})
-		if i < 0 {
+		owner := owners[dropped.name]
+		if owner == nil {
 			continue
 		}
 		message := fmt.Sprintf("it still uses store %q, which is declared as dropped: "+
 			"remove Dropped(%[1]q) to keep the state, and add a raised Version with FromNow if the store should start empty", dropped.name)
-		problems = append(problems, pass.Problem{Site: dropped.site, Operator: g.Nodes[i].Name, Message: message})
+		problems = append(problems, pass.Problem{Site: dropped.site, Operator: owner.Name, Message: message})
 	}
 	return problems
 }

@@ -15,6 +15,7 @@ import (
 // four exceptions in docs/concepts/time.md, and omits those that apply to no operator.
 func exceptionsOf(g *graph.Graph) (exceptions []string) {
 	var counted, asked, skipped, trusted []string
+	skipsUpdates := pass.SkipsUpdates(g)
 	for _, n := range g.Order() {
 		if n.Origin != n.ID {
 			continue
@@ -26,7 +27,7 @@ func exceptionsOf(g *graph.Graph) (exceptions []string) {
 		if options := optionsOutsideOfModel(n); len(options) > 0 {
 			asked = append(asked, fmt.Sprintf("%s (%s)", n.Name, strings.Join(options, ", ")))
 		}
-		if pass.SkipsUpdates(g, n) {
+		if skipsUpdates(n) {
 			skipped = append(skipped, n.Topic)
 		}
 		if n.HasMerger {

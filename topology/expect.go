@@ -193,30 +193,41 @@ func (e expected) planned(n *graph.Node) plan.Expectation {
 	return plan.Expectation{Operator: n.Name, Message: e.message, Measure: e.measure, Share: e.share, Period: e.period(n), AtInput: storesInput}
 }
 
-// expectationsOf returns the expectations of a sub-topology in a compiled graph. A rebuild has none.
-func (t *Topology) expectationsOf(g *graph.Graph, sub int) (planned []plan.Expectation) {
+// expectationsOf returns the expectations of each sub-topology in a compiled graph. A rebuild has none.
+func (t *Topology) expectationsOf(g *graph.Graph) [][]plan.Expectation {
+	planned := make([][]plan.Expectation, len(g.SubTopologies))
 	if g.WithoutEffects {
-		return nil
+		return planned
 	}
-	limitsLate := map[int]bool{}
+	// A node needs no default if the program limits its late records, or reads them. A group's aggregations have the same
+	// windows, so one Late stream covers them all.
+	handlesLate := map[int]bool{}
+	for _, group := range t.lateReaders {
+		for _, id := range group.aggregations {
+			handlesLate[id] = true
+		}
+	}
+	isPlanned := map[plan.Expectation]bool{}
 	for _, e := range t.expected {
 		n := g.Nodes[e.node]
 		if n.MergedInto != graph.None {
 			n = g.Nodes[n.MergedInto]
 		}
 		if e.measure == plan.LateAtMost {
-			limitsLate[n.ID] = true
+			handlesLate[n.ID] = true
 		}
-		if n.SubTopology == sub && !e.allowsAll() && !slices.Contains(planned, e.planned(n)) {
-			planned = append(planned, e.planned(n))
+		if p := e.planned(n); !e.allowsAll() && !isPlanned[p] {
+			isPlanned[p] = true
+			planned[n.SubTopology] = append(planned[n.SubTopology], p)
 		}
 	}
-	for _, id := range g.SubTopologies[sub].Nodes {
-		n := g.Nodes[id]
-		if t.dropsLateRecords(n) && !limitsLate[id] {
-			e := expected{Expectation: LateAtMost(defaultLateShare)}.planned(n)
-			e.IsDefault = true
-			planned = append(planned, e)
+	for sub, part := range g.SubTopologies {
+		for _, n := range g.At(part.Nodes) {
+			if n.Past == prop.InWindows && n.Expires && !handlesLate[n.ID] {
+				e := expected{Expectation: LateAtMost(defaultLateShare)}.planned(n)
+				e.IsDefault = true
+				planned[sub] = append(planned[sub], e)
+			}
 		}
 	}
 	return planned
@@ -226,16 +237,9 @@ func (t *Topology) expectationsOf(g *graph.Graph, sub int) (planned []plan.Expec
 // chance in the smallest sample that is judged.
 const defaultLateShare = 0.25
 
-// dropsLateRecords reports whether a node has windows, and the program doesn't read the records that are late for them.
-// A group's aggregations have the same windows, so one Late stream covers them all.
-func (t *Topology) dropsLateRecords(n *graph.Node) bool {
-	hasNode := func(group *windowedFlow) bool { return slices.Contains(group.aggregations, n.ID) }
-	return n.Past == prop.InWindows && n.Expires && !slices.ContainsFunc(t.lateReaders, hasNode)
-}
-
 func (t *Topology) checkExpectations(g *graph.Graph) (problems []pass.Problem) {
-	for sub := range g.SubTopologies {
-		shares := slices.DeleteFunc(t.expectationsOf(g, sub), func(e plan.Expectation) bool { return !e.IsShare() || e.IsDefault })
+	for _, planned := range t.expectationsOf(g) {
+		shares := slices.DeleteFunc(planned, func(e plan.Expectation) bool { return !e.IsShare() || e.IsDefault })
 		if len(shares) > plan.MostShares {
 			problems = append(problems, pass.Problem{Operator: shares[plan.MostShares].Operator,
 				Message: fmt.Sprintf("its sub-topology has %d share-based expectations, but a task can measure only %d: remove some", len(shares), plan.MostShares)})

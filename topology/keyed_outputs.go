@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/state"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -19,30 +20,29 @@ import (
 func DiscardClosed() WindowOption { return option(func(o *options) { o.discardsClosed = true }) }
 
 // linkKeyedOutputs finds the outputs that are updated by key, and the windowed stores that must be able to correct them.
-func (t *Topology) linkKeyedOutputs(g *graph.Graph) {
+func (t *planner) linkKeyedOutputs() {
+	g := t.g
+	// originOfRows finds the nearest operator at or upstream of a node that does more than filter or map single results.
+	originOfRows := walk.Memo(func(id int, of func(int) *graph.Node) *graph.Node {
+		if n := g.Nodes[id]; mapsSingleResults(n) {
+			return of(n.Inputs[0])
+		}
+		return g.Nodes[id]
+	})
 	for _, part := range g.SubTopologies {
 		for _, id := range part.Sinks {
 			sink := g.Nodes[id]
 			isCompacted := sink.Role == prop.Sink && sink.Calls == prop.NoCalls && t.declared[sink.Topic].Compacted
 			sink.UpdatedByKey = sink.Upserts || isCompacted
-			if !sink.UpdatedByKey || readsOutput(g, sink) {
+			if !sink.UpdatedByKey || t.topics.IsRead(sink) { // an app that reads its output would take corrections for new input
 				continue
 			}
-			if from := originOfRows(g, sink); from.MayKeepClosed {
+			if from := originOfRows(sink.Inputs[0]); from.MayKeepClosed {
 				from.KeepsClosed = true
 				sink.WindowsOf = from.Store.Name
 			}
 		}
 	}
-}
-
-// originOfRows returns the nearest operator upstream of a sink that does more than filter or map single results.
-func originOfRows(g *graph.Graph, sink *graph.Node) *graph.Node {
-	n := g.Nodes[sink.Inputs[0]]
-	for mapsSingleResults(n) {
-		n = g.Nodes[n.Inputs[0]]
-	}
-	return n
 }
 
 func mapsSingleResults(n *graph.Node) bool {
@@ -51,24 +51,15 @@ func mapsSingleResults(n *graph.Node) bool {
 }
 
 // outputOf describes what a sink writes.
-func (t *Topology) outputOf(g *graph.Graph, sink *graph.Node) plan.Output {
+func (t *planner) outputOf(sink *graph.Node) plan.Output {
 	output := plan.Output{Keyed: sink.UpdatedByKey, WindowsOf: sink.WindowsOf, Columns: sink.Columns}
 	topic := t.code[sink.Origin].Topic
 	output.NoDeletes = topic.NoDeletes
-	output.KeepsPast = readsOutput(g, sink) || followsDiscardedWindows(g, sink)
+	output.KeepsPast = t.topics.IsRead(sink) || t.followsDiscardedWindows(sink)
 	if values := stores.ShapeOf(topic.Value); len(values.Structs) > 0 {
 		output.Values = values
 	}
 	return output
-}
-
-// readsOutput reports whether the app reads a sink's topic, and so would take corrections for new input.
-func readsOutput(g *graph.Graph, sink *graph.Node) bool {
-	return sink.Calls == prop.NoCalls && slices.ContainsFunc(g.Nodes, func(n *graph.Node) bool { return n.Role == prop.Source && n.Topic == sink.Topic })
-}
-
-func followsDiscardedWindows(g *graph.Graph, sink *graph.Node) bool {
-	return slices.ContainsFunc(g.Upstream(sink)[1:], func(n *graph.Node) bool { return n.DiscardsClosed })
 }
 
 // collect makes some sinks fill a store instead of their topic.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/pass"
 )
 
@@ -31,11 +32,14 @@ func callSite() string {
 // checkUnused reports operators that have no side effects and whose results are never read. It skips operators that
 // already have a mistake.
 func (t *Topology) checkUnused() (problems []pass.Problem) {
+	known := map[string]bool{}
+	for _, p := range t.problems {
+		known[p.Operator] = true
+	}
 	for _, n := range t.graph.Nodes {
-		known := slices.ContainsFunc(t.problems, func(p pass.Problem) bool { return p.Operator == n.Name })
 		callsOutside := n.Calls == prop.ForEffects || n.Calls == prop.ForAnswers
 		pure := (n.Role == prop.Step || n.Role == prop.Grouping) && n.State == prop.Stateless && !callsOutside
-		if pure && !n.Optional && !known && len(t.graph.Readers(n.ID)) == 0 {
+		if pure && !n.Optional && !known[n.Name] && len(t.graph.Readers(n.ID)) == 0 {
 			problems = append(problems, pass.At(n, fmt.Sprintf("the result of this %s is not used, and it does not change its input: "+
 				"add the next operator to the result, or use PeekRecord for a function that only checks records", n.Kind)))
 		}
@@ -51,23 +55,47 @@ func (t *Topology) checkWindowsFit(operator string, node int, key any) {
 		return
 	}
 	size, fixed := sized.WindowSize()
-	n := t.graph.Nodes[node]
-	w, made := t.windows[node]
-	switch {
-	case !fixed || (made && w.allLast(size)):
-	case made:
+	start := keysOfSize{node, size}
+	if !fixed || !t.upstream.hasOtherWindows(start) {
+		return
+	}
+	for _, at := range walk.From([]keysOfSize{start}, t.originsOfKeys) {
+		if !t.makesOtherWindows(at) {
+			continue
+		}
+		w := t.windows[at.node]
 		fits := fmt.Sprintf("give serde.Windowed the size %v, or use serde.Calendar for windows of several sizes", w.size)
 		if w.calendar != nil {
 			fits = "use serde.Calendar"
 		} else if w.kind == sessionWindows {
 			fits = "use serde.Session"
 		}
-		t.mistake(operator, "the serde of its keys is for windows of %v, but %q has other windows (%v): %s (an operator that stores keys takes it as KeySerde)", size, n.Name, w, fits)
-	case !n.ChangesKey() && n.Emits != prop.WindowUpdates:
-		for _, input := range n.Flows() {
-			t.checkWindowsFit(operator, input, key)
-		}
+		t.mistake(operator, "the serde of its keys is for windows of %v, but %q has other windows (%v): %s (an operator that stores keys takes it as KeySerde)",
+			size, t.graph.Nodes[at.node].Name, w, fits)
 	}
+}
+
+// keysOfSize stands for a node's keys, whose windows should all have some size.
+type keysOfSize struct {
+	node int
+	size time.Duration
+}
+
+// originsOfKeys returns the inputs whose keys a node passes on.
+func (t *Topology) originsOfKeys(at keysOfSize) (origins []keysOfSize) {
+	n := t.graph.Nodes[at.node]
+	if _, made := t.windows[at.node]; made || n.ChangesKey() || n.Emits == prop.WindowUpdates {
+		return nil
+	}
+	for _, input := range n.Flows() {
+		origins = append(origins, keysOfSize{input, at.size})
+	}
+	return origins
+}
+
+func (t *Topology) makesOtherWindows(at keysOfSize) bool {
+	w, made := t.windows[at.node]
+	return made && !w.allLast(at.size)
 }
 
 // allLast reports whether every window lasts exactly size. For calendar days, that is true only in time zones without

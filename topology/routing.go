@@ -25,13 +25,13 @@ func routedBy(owner plan.RowOwner, key run.Format) graph.Routing {
 }
 
 // routings returns the routing for every store in a sub-topology, keyed by store name.
-func (t *Topology) routings(g *graph.Graph, part *graph.SubTopology) map[string]plan.Routing {
+func (t *Topology) routings(g *graph.Graph, sources *graph.Sources, part *graph.SubTopology) map[string]plan.Routing {
 	all := map[string]plan.Routing{}
 	for _, id := range part.Stores {
 		n := g.Nodes[id]
-		all[n.Store.Name] = t.routing(g, n, n.Routing.Owner)
+		all[n.Store.Name] = t.routing(g, sources, n, n.Routing.Owner)
 		if index := n.IndexStore(); index != nil {
-			all[index.Name] = t.routing(g, n, indexOwner(n))
+			all[index.Name] = t.routing(g, sources, n, indexOwner(n))
 		}
 	}
 	return all
@@ -49,7 +49,7 @@ func indexOwner(n *graph.Node) plan.RowOwner {
 }
 
 // routing determines how a rescale assigns the rows in one of n's stores to tasks, or why it can't.
-func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) plan.Routing {
+func (t *Topology) routing(g *graph.Graph, sources *graph.Sources, n *graph.Node, owner plan.RowOwner) plan.Routing {
 	if n.Routing.Refusal != "" {
 		return plan.Routing{Refusal: n.Routing.Refusal}
 	}
@@ -75,7 +75,7 @@ func (t *Topology) routing(g *graph.Graph, n *graph.Node, owner plan.RowOwner) p
 				return plan.Routing{Refusal: why + ": " + repartition}
 			}
 		}
-		for _, source := range g.SourcesOf(user) {
+		for _, source := range sources.Before(g.Nodes[user]) {
 			topic := t.topicOf(g, g.Nodes[source])
 			same := false
 			if suffix, same = windowBytes(n.Routing.KeyFormat, topic.KeyFormat); !same {

@@ -44,7 +44,7 @@ type table struct {
 }
 
 // isFinal reports whether the table emits each row once, when the row's window closes.
-func (t table) isFinal() bool { return t.out.t.graph.EmitsFinalRows(t.out.node) }
+func (t table) isFinal() bool { return t.out.t.upstream.emitsFinalRows(t.out.node) }
 
 // Stream returns the table's updates in time order, one for each record that changes a row. No update is skipped, so
 // a filter for a customer's tenth purchase matches exactly once. A deleted key appears as a null value.

@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/plan/prop"
@@ -58,8 +57,8 @@ func top[R []KeyValue[K, V], K, V, G, W any](t table, name string, n int, group 
 	o.migrations = nil
 	o.onClose = true
 	o.discardsClosed = t.windows.origin.options.discardsClosed
-	if before := s.t.graph.Upstream(s.t.graph.Nodes[s.node]); slices.ContainsFunc(before, closesWhenIdle) {
-		o.idle = new(time.Duration(before[slices.IndexFunc(before, closesWhenIdle)].Windows.IdleMS) * time.Millisecond)
+	if before, found := s.t.upstream.closingWhenIdle(s.t.graph.Nodes[s.node]); found {
+		o.idle = new(time.Duration(before.Windows.IdleMS) * time.Millisecond)
 	}
 	starts := &windowedFlow{out: candidates, windows: Windows{size: windows.advance, advance: windows.advance, calendar: windows.calendar}}
 	step := func(entries []KeyValue[K, V], found bool, r *run.Record[G, KeyValue[K, V]]) ([]KeyValue[K, V], error) {

@@ -100,7 +100,6 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/bridge"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
-	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/shape"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -113,7 +112,8 @@ import (
 type Topology struct {
 	graph    graph.Graph
 	code     []run.Code // by node
-	names    map[string]bool
+	names    *names
+	upstream upstream
 	problems []pass.Problem
 	policy   ErrorPolicy
 	stores   map[ProcessorStore]int // each store's node ID
@@ -141,9 +141,10 @@ type Topology struct {
 
 // New returns an empty topology. Pass [OnError] to set the default error policy for all of its operators.
 func New(opts ...ErrorOption) *Topology {
-	t := &Topology{names: map[string]bool{}, stores: map[ProcessorStore]int{}, decoded: map[string]*shape.Object{},
+	t := &Topology{names: newNames(), stores: map[ProcessorStore]int{}, decoded: map[string]*shape.Object{},
 		declared: map[string]plan.TopicSettings{}, targets: map[int]*plan.Target{},
 		topicTypes: map[int][]plan.StoredType{}, windows: map[int]Windows{}, recoders: map[string]func(*serde.Registry) plan.Recoder{}}
+	t.upstream = newUpstream(t)
 	t.sealedBuilder = sealed.New[bridgeBuilder](builder{t})
 	o := collect(opts)
 	if o.policy != nil {
@@ -211,19 +212,11 @@ func (t *Topology) add(n graph.Node, c run.Code) int {
 	if missing := n.Missing(); len(missing) > 0 {
 		t.mistake(n.Name, "this %s does not declare its %s, which is a bug in Leat: report it", n.Kind, strings.Join(missing, ", "))
 	}
-	if t.names[n.Name] && n.Durable {
-		// Users often name a table after its topic. That is also the source's default name, so rename the source.
-		for _, other := range t.graph.Nodes {
-			if other.Role == prop.Source && other.Name == n.Name && other.Name == other.Topic {
-				other.Name = t.defaultName(other.Topic + ".from")
-				t.names[other.Name] = true
-			}
-		}
-	}
-	t.names[n.Name] = true
 	n.Site = callSite()
 	t.code = append(t.code, c)
-	return t.graph.Add(n)
+	id := t.graph.Add(n)
+	t.names.add(&t.graph, t.graph.Nodes[id])
+	return id
 }
 
 // mistake records a mistake for Build to report.
@@ -249,10 +242,4 @@ func (o *options) nameOr(t *Topology, otherwise string) string {
 
 // defaultName returns an unused name for an unnamed operator, adding a numeric suffix if necessary. The result can
 // change when operators are added, so it must never name a store or an internal topic.
-func (t *Topology) defaultName(name string) string {
-	candidate := name
-	for i := 2; t.names[candidate]; i++ {
-		candidate = fmt.Sprintf("%s-%d", name, i)
-	}
-	return candidate
-}
+func (t *Topology) defaultName(name string) string { return t.names.unused(name) }

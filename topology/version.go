@@ -1,8 +1,6 @@
 package topology
 
 import (
-	"slices"
-
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -110,7 +108,11 @@ func (t *Topology) planRebuild(whole *graph.Graph, scope plan.RebuildScope) *pla
 	copy(e.t.code, t.code)
 	e.readChangelogs(whole, scope.Changelogs)
 	e.collect(scope.Collectors)
-	isNamed := func(id int) bool { return slices.Contains(scope.Operators, e.g.Nodes[id].Name) }
+	named := map[string]bool{}
+	for _, name := range scope.Operators {
+		named[name] = true
+	}
+	isNamed := func(id int) bool { return named[e.g.Nodes[id].Name] }
 	g := pass.Prune(e.g, func(n *graph.Node) bool {
 		if isAdded := n.ID >= len(whole.Nodes); isAdded {
 			return true

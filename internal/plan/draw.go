@@ -25,12 +25,13 @@ func (p *Physical) Mermaid() string {
 	})
 }
 
+var mermaidEscapes = strings.NewReplacer("&", "#amp;", "#", "#35;", `"`, "#quot;", "<", "#lt;", ">", "#gt;")
+
 // mermaidText returns lines as a quoted label, with entities for characters that have a meaning in Mermaid.
 func mermaidText(lines ...string) string {
-	escape := strings.NewReplacer("&", "#amp;", "#", "#35;", `"`, "#quot;", "<", "#lt;", ">", "#gt;")
 	escaped := make([]string, len(lines))
 	for i, line := range lines {
-		escaped[i] = escape.Replace(line)
+		escaped[i] = mermaidEscapes.Replace(line)
 	}
 	return `"` + strings.Join(escaped, "<br/>") + `"`
 }
@@ -60,9 +61,11 @@ func (p *Physical) draw(in *language) string {
 		return id
 	}
 	for _, s := range p.SubTopologies {
-		id := func(operator string) string {
-			return fmt.Sprintf("s%do%d", s.ID, slices.IndexFunc(s.Operators, func(o Operator) bool { return o.Name == operator }))
+		indexes := map[string]int{}
+		for index, o := range slices.Backward(s.Operators) {
+			indexes[o.Name] = index
 		}
+		id := func(operator string) string { return fmt.Sprintf("s%do%d", s.ID, indexes[operator]) }
 		line("  ", in.part, s.ID)
 		for _, o := range s.Operators {
 			text := []string{o.KindLabel, o.Name}

@@ -21,7 +21,9 @@ func (m MergedInputs) Includes(other MergedInputs) bool {
 // MergedInputs returns a group for each sub-topology that orders the records of several input partitions.
 func (p *Physical) MergedInputs(app string) (groups []MergedInputs) {
 	isOrdered := func(s Source) bool { return s.Ordered && !s.FromChangelog }
-	isInternal := func(topic string) bool { return p.Input(topic) == nil }
+	writers := p.writersOfTopics(app, false)
+	byTopic := p.inputs()
+	isInternal := func(topic string) bool { return byTopic[topic] == nil }
 	for _, sub := range p.SubTopologies {
 		var inputs, repartitions int
 		for _, s := range sub.Sources {
@@ -32,7 +34,7 @@ func (p *Physical) MergedInputs(app string) (groups []MergedInputs) {
 			}
 		}
 		if inputs > 1 || repartitions > 0 {
-			upstream := slices.Concat(p.Upstream(app, sub.ID, isOrdered)...)
+			upstream := slices.Concat(writers.upstream(sub.ID, isOrdered)...)
 			groups = append(groups, MergedInputs{Topics: slices.DeleteFunc(upstream, isInternal), Repartitioned: repartitions > 0})
 		}
 	}
@@ -43,10 +45,25 @@ func (p *Physical) MergedInputs(app string) (groups []MergedInputs) {
 func (p *Physical) Input(topic string) *Source {
 	for _, sub := range p.SubTopologies {
 		for i, s := range sub.Sources {
-			if s.Name == topic && !s.Internal && !s.Redrive {
+			if s.Name == topic && s.isInput() {
 				return &sub.Sources[i]
 			}
 		}
 	}
 	return nil
 }
+
+// inputs returns the result of [Physical.Input] for all input topics.
+func (p *Physical) inputs() map[string]*Source {
+	inputs := map[string]*Source{}
+	for _, sub := range p.SubTopologies {
+		for i, s := range sub.Sources {
+			if s.isInput() {
+				inputs[s.Name] = &sub.Sources[i]
+			}
+		}
+	}
+	return inputs
+}
+
+func (s *Source) isInput() bool { return !s.Internal && !s.Redrive }

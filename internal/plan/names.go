@@ -18,6 +18,9 @@ func ValidName(s string) bool {
 // MaxTopicLength is Kafka's limit for the length of a topic's name.
 const MaxTopicLength = 249
 
+// MaxManifestBytes is the size limit of the record that stores an app's description.
+const MaxManifestBytes = 8 << 20
+
 // CheckNames returns an error unless all names are valid, and short enough for a topic. Decoders call it for the names in
 // stored data, so that other code can print those names, even in shell commands, without escaping them. It accepts "", which
 // stands for an absent name.

@@ -4,12 +4,19 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan/entityinfo"
-	"github.com/leatlog/leat/state"
 )
 
 // FlowOrder returns the sub-topology ids in topological order: a repartition topic's writers come before its reader,
 // unless they form a cycle.
 func (p *Physical) FlowOrder() (order []int) {
+	writers := map[string][]int{}
+	for _, s := range p.SubTopologies {
+		for _, sink := range s.Sinks {
+			if sink.Internal {
+				writers[sink.Name] = append(writers[sink.Name], s.ID)
+			}
+		}
+	}
 	seen := map[int]bool{}
 	var visit func(id int)
 	visit = func(id int) {
@@ -17,14 +24,15 @@ func (p *Physical) FlowOrder() (order []int) {
 			return
 		}
 		seen[id] = true
-		feeds := func(sink Sink) bool {
-			readsSink := func(s Source) bool { return s.Internal && s.Name == sink.Name }
-			return sink.Internal && slices.ContainsFunc(p.SubTopologies[id].Sources, readsSink)
-		}
-		for _, s := range p.SubTopologies {
-			if slices.ContainsFunc(s.Sinks, feeds) {
-				visit(s.ID)
+		var before []int
+		for _, source := range p.SubTopologies[id].Sources {
+			if source.Internal {
+				before = append(before, writers[source.Name]...)
 			}
+		}
+		slices.Sort(before)
+		for _, writer := range before {
+			visit(writer)
 		}
 		order = append(order, id)
 	}
@@ -37,7 +45,7 @@ func (p *Physical) FlowOrder() (order []int) {
 // Upstream returns the full names of the topics whose records can reach sub-topology last, grouped by the sub-topology
 // that reads them. The groups run from upstream to downstream. through selects which of last's own sources to follow.
 func (p *Physical) Upstream(app string, last int, through func(Source) bool) (stages [][]string) {
-	return p.upstream(app, last, through, false)
+	return p.writersOfTopics(app, false).upstream(last, through)
 }
 
 // BeforeClock returns the stages that earlier input must pass before it has reached a sub-topology. Unlike
@@ -47,9 +55,10 @@ func (p *Physical) Upstream(app string, last int, through func(Source) bool) (st
 // A cycle has no first stage. A record can pass its n sub-topologies in any order, so there are n stages, each with all
 // topics. The record has then been once around the cycle. Further laps aren't waited for, because they might never end.
 func (p *Physical) BeforeClock(app string, sub int) [][]string {
-	stages := p.upstream(app, sub, func(Source) bool { return true }, true)
+	stages := p.writersOfTopics(app, true).upstream(sub, func(Source) bool { return true })
 	topics := slices.Concat(stages...)
-	mayLoop := slices.ContainsFunc(topics, func(topic string) bool { return p.Input(topic) != nil && p.Input(topic).Feedback })
+	inputs := p.inputs()
+	mayLoop := slices.ContainsFunc(topics, func(topic string) bool { return inputs[topic] != nil && inputs[topic].Feedback })
 	for _, e := range p.Entities { // every entity writes its own commands topic, but most only send themselves ticks and call results
 		if slices.Equal(topics, []string{entityinfo.Commands.Of(e.Name)}) {
 			mayLoop = slices.ContainsFunc(e.Types, func(t entityinfo.Type) bool { return t.From == e.Name })
@@ -61,22 +70,47 @@ func (p *Physical) BeforeClock(app string, sub int) [][]string {
 	return stages[:len(stages)-1]
 }
 
-func (p *Physical) upstream(app string, last int, through func(Source) bool, viaStores bool) (stages [][]string) {
-	seen := map[int]bool{}
+// topicWriters indexes the sub-topologies of a plan by the full names of the topics that they write.
+type topicWriters struct {
+	p   *Physical
+	app string
+	of  map[string][]int
+}
+
+// writersOfTopics returns the index. If viaStores is set, it includes the topics of permanent stores.
+func (p *Physical) writersOfTopics(app string, viaStores bool) topicWriters {
+	w := topicWriters{p, app, map[string][]int{}}
+	for _, s := range p.SubTopologies {
+		for _, sink := range s.Sinks {
+			w.of[sink.FullName(app)] = append(w.of[sink.FullName(app)], s.ID)
+		}
+		for _, store := range s.Stores {
+			if viaStores && store.Topic != "" {
+				w.of[store.Topic] = append(w.of[store.Topic], s.ID)
+			}
+		}
+	}
+	return w
+}
+
+func (w topicWriters) upstream(last int, through func(Source) bool) (stages [][]string) {
+	seen := make([]bool, len(w.p.SubTopologies))
 	var visit func(id int)
 	visit = func(id int) {
 		seen[id] = true
 		var topics []string
-		for _, source := range p.SubTopologies[id].Sources {
+		var writers []int
+		for _, source := range w.p.SubTopologies[id].Sources {
 			if !source.Redrive && (id != last || through(source)) {
-				topics = append(topics, source.FullName(app))
+				topic := source.FullName(w.app)
+				topics = append(topics, topic)
+				writers = append(writers, w.of[topic]...)
 			}
 		}
-		feeds := func(sink Sink) bool { return slices.Contains(topics, sink.FullName(app)) }
-		isRead := func(store state.Spec) bool { return viaStores && slices.Contains(topics, store.Topic) }
-		for _, s := range p.SubTopologies {
-			if !seen[s.ID] && (slices.ContainsFunc(s.Sinks, feeds) || slices.ContainsFunc(s.Stores, isRead)) {
-				visit(s.ID)
+		slices.Sort(writers)
+		for _, writer := range writers {
+			if !seen[writer] {
+				visit(writer)
 			}
 		}
 		stages = append(stages, topics)

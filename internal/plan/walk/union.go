@@ -14,9 +14,10 @@ func NewUnion(n int) Union {
 	return u
 }
 
-// Find returns the root of the set that i is in.
+// Find returns the root of the set that i is in. It shortens the way there, so it is not safe for concurrent use.
 func (u Union) Find(i int) int {
 	for u[i] != i {
+		u[i] = u[u[i]]
 		i = u[i]
 	}
 	return i

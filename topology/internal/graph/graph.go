@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/minheap"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/walk"
@@ -59,7 +60,8 @@ type Node struct {
 	// Name is unique in the topology.
 	Name string
 	Kind Kind
-	// Inputs holds the IDs of the nodes that this node reads. An input's index in this list is called its port.
+	// Inputs holds the IDs of the nodes that this node reads. An input's index in this list is called its port. Once the
+	// node is in a graph, change the list only with [Graph.SetInputs] or [Graph.ReplaceInput].
 	Inputs []int
 	// Tables lists the inputs whose rows the node looks up, whether or not it also receives their updates. Enriches is
 	// set for a stream-table join, whose first input is the stream.
@@ -240,6 +242,9 @@ type Node struct {
 	FromChangelog bool
 	// Compacted is set for a Sink whose topic is declared as compacted.
 	Compacted bool
+	// LookedUp is set if an operator looks up this table's rows, directly or through a table that is computed from it.
+	// Joined is set if that operator is a stream-table join. See [Graph.FindLookups].
+	LookedUp, Joined bool
 	// Chain is the first node in this node's chain. Operators in a chain call each other directly.
 	Chain int
 	// SubTopology is the sub-topology that runs the node. A Repartition belongs to the sub-topology that writes its topic.
@@ -292,6 +297,15 @@ type SubTopology struct {
 	Copartitioned [][]int
 }
 
+// SourceIndexes returns the position of each source in Sources, by node ID.
+func (s *SubTopology) SourceIndexes() map[int]int {
+	indexes := make(map[int]int, len(s.Sources))
+	for index, id := range s.Sources {
+		indexes[id] = index
+	}
+	return indexes
+}
+
 // Graph is the graph of a topology. The zero value is empty.
 type Graph struct {
 	Nodes []*Node
@@ -299,6 +313,9 @@ type Graph struct {
 	SubTopologies []SubTopology
 	// WithoutEffects is set for a rebuild, which skips Peek and doesn't write the dead-letter topics.
 	WithoutEffects bool
+
+	// readers lists each node's readers, once for each port at which they read it. It includes merged nodes.
+	readers [][]int
 }
 
 // Add adds a node and returns its ID. It initializes the fields that refer to other nodes, such as Origin and
@@ -313,17 +330,20 @@ func (g *Graph) Add(n Node) int {
 	n.Chain = None
 	n.SubTopology = None
 	g.Nodes = append(g.Nodes, &n)
+	g.readers = append(g.readers, nil)
+	g.link(&n)
 	return n.ID
 }
 
 // Clone returns a copy that the passes can change.
 func (g *Graph) Clone() *Graph {
-	clone := &Graph{Nodes: make([]*Node, len(g.Nodes)), SubTopologies: slices.Clone(g.SubTopologies)}
+	clone := &Graph{Nodes: make([]*Node, len(g.Nodes)), SubTopologies: slices.Clone(g.SubTopologies), readers: make([][]int, len(g.Nodes))}
 	for i, n := range g.Nodes {
 		c := *n
 		c.Inputs = slices.Clone(n.Inputs)
 		c.Tables = slices.Clone(n.Tables)
 		clone.Nodes[i] = &c
+		clone.readers[i] = slices.Clone(g.readers[i])
 	}
 	return clone
 }
@@ -383,8 +403,38 @@ func (g *Graph) Merge(id, into int) {
 
 func (g *Graph) redirect(readers []int, from, to int) {
 	for _, reader := range readers {
-		Replace(g.Nodes[reader].Inputs, from, to)
+		g.ReplaceInput(g.Nodes[reader], from, to)
 	}
+}
+
+// SetInputs replaces all inputs of a node.
+func (g *Graph) SetInputs(n *Node, inputs []int) {
+	for _, input := range n.Inputs {
+		g.unlink(n, input)
+	}
+	n.Inputs = inputs
+	g.link(n)
+}
+
+// ReplaceInput makes a node read another input, at every port at which it reads old.
+func (g *Graph) ReplaceInput(n *Node, old, with int) {
+	g.unlink(n, old)
+	for port, input := range n.Inputs {
+		if input == old {
+			n.Inputs[port] = with
+			g.readers[with] = append(g.readers[with], n.ID)
+		}
+	}
+}
+
+func (g *Graph) link(n *Node) {
+	for _, input := range n.Inputs {
+		g.readers[input] = append(g.readers[input], n.ID)
+	}
+}
+
+func (g *Graph) unlink(n *Node, input int) {
+	g.readers[input] = slices.DeleteFunc(g.readers[input], func(reader int) bool { return reader == n.ID })
 }
 
 // Replace replaces a node in a list of IDs, wherever it occurs.
@@ -396,80 +446,73 @@ func Replace(ids []int, old, with int) {
 	}
 }
 
-// EmitsFinalRows reports whether a table emits each row only once, when the row's window closes. A table that maps or
-// filters such rows inherits the property.
-func (g *Graph) EmitsFinalRows(table int) bool {
-	n := g.Nodes[table]
-	if n.Emits == prop.MappedRows {
-		return g.EmitsFinalRows(n.Inputs[0])
-	}
-	return n.Emits == prop.Rows && n.Final()
-}
-
 // Readers returns the nodes that read a node, in the order in which they get its records.
 func (g *Graph) Readers(id int) []int {
 	var readers []int
-	for _, n := range g.Nodes {
-		if n.MergedInto == None && slices.Contains(n.Inputs, id) {
-			readers = append(readers, n.ID)
+	for _, reader := range g.readers[id] {
+		if g.Nodes[reader].MergedInto == None {
+			readers = append(readers, reader)
 		}
 	}
 	slices.SortFunc(readers, func(a, b int) int { return cmp.Or(cmp.Compare(g.Nodes[a].Place, g.Nodes[b].Place), cmp.Compare(b, a)) })
-	return readers
+	return slices.Compact(readers)
 }
 
 // Receivers returns the nodes that receive a node's records. It omits readers that only perform lookups.
 func (g *Graph) Receivers(id int) (list []*Node) {
 	for _, reader := range g.Readers(id) {
-		if slices.Contains(g.Nodes[reader].Senders(), id) {
-			list = append(list, g.Nodes[reader])
+		if n := g.Nodes[reader]; n.Lookups == 0 || slices.Contains(n.Senders(), id) {
+			list = append(list, n)
 		}
 	}
 	return list
 }
 
-// Upstream returns the nodes whose records can reach n, nearest first. It begins with n itself.
-func (g *Graph) Upstream(n *Node) []*Node {
-	return walk.From([]*Node{n}, func(n *Node) (senders []*Node) {
-		for _, id := range n.Senders() {
-			senders = append(senders, g.Nodes[id])
+// At returns the nodes with the given IDs.
+func (g *Graph) At(ids []int) []*Node {
+	nodes := make([]*Node, len(ids))
+	for i, id := range ids {
+		nodes[i] = g.Nodes[id]
+	}
+	return nodes
+}
+
+// SendersOf returns the nodes in [Node.Senders].
+func (g *Graph) SendersOf(n *Node) []*Node { return g.At(n.Senders()) }
+
+// InputsInTask returns the inputs of a node, as the sub-topology that reads its results sees them. There, a repartition
+// has none.
+func (g *Graph) InputsInTask(n *Node) []*Node {
+	if n.Role == prop.Repartition {
+		return nil
+	}
+	return g.At(n.Inputs)
+}
+
+// Upstream returns the nodes whose records can reach n, nearest first. It begins with n itself. To ask about many nodes, use
+// [walk.Nearest] instead.
+func (g *Graph) Upstream(n *Node) []*Node { return walk.From([]*Node{n}, g.SendersOf) }
+
+// FindLookups sets LookedUp and Joined. The operators that a rebuild has removed still count.
+func (g *Graph) FindLookups() {
+	var lookedUp, joined []int
+	for _, n := range g.Nodes {
+		n.LookedUp = false
+		n.Joined = false
+		if n.Emits != prop.MappedRows {
+			lookedUp = append(lookedUp, n.Tables...)
 		}
-		return senders
-	})
-}
-
-// SourceIndexes returns the positions in part.Sources of the sources upstream of n. inputs selects the edges to follow.
-func (g *Graph) SourceIndexes(part *SubTopology, n *Node, inputs func(*Node) []int) (indexes []int) {
-	walk.From(inputs(n), func(id int) []int {
-		if index := slices.Index(part.Sources, id); index >= 0 {
-			indexes = append(indexes, index)
-			return nil
+		if n.Enriches {
+			joined = append(joined, n.Tables...)
 		}
-		return inputs(g.Nodes[id])
-	})
-	return indexes
-}
-
-// SourcesOf returns the sources and repartitions whose records reach a node within its sub-topology.
-func (g *Graph) SourcesOf(id int) []int {
-	return slices.DeleteFunc(g.upToTopics(id), func(id int) bool { return g.Nodes[id].Role != prop.Source && g.Nodes[id].Role != prop.Repartition })
-}
-
-// upToTopics returns a node's direct and indirect inputs, as far as the sources and repartitions that its sub-topology reads.
-func (g *Graph) upToTopics(id int) []int {
-	return walk.From(g.Nodes[id].Inputs, func(input int) []int {
-		if g.Nodes[input].Role == prop.Repartition {
-			return nil
-		}
-		return g.Nodes[input].Inputs
-	})
-}
-
-// BorrowsValues reports whether a node's input values may share memory with state that changes in place. For example, a
-// join can put a cart's map into its result. If the node caches such a value, it must copy it first. Otherwise the cached
-// value would change with the cart's next item.
-func (g *Graph) BorrowsValues(id int) bool {
-	return slices.ContainsFunc(g.upToTopics(id), func(input int) bool { return g.Nodes[input].InPlace })
+	}
+	tablesOf := func(id int) []int { return g.Nodes[id].Tables }
+	for _, id := range walk.From(lookedUp, tablesOf) {
+		g.Nodes[id].LookedUp = true
+	}
+	for _, id := range walk.From(joined, tablesOf) {
+		g.Nodes[id].Joined = true
+	}
 }
 
 // StoredTables returns the tables with a store that a node looks up, directly or through derived tables.
@@ -487,21 +530,34 @@ func (g *Graph) StoredTables(n *Node) (tables []*Node) {
 // Order returns all unmerged nodes in topological order, breaking ties by lowest ID. The graph has no cycles, because
 // the DSL adds inputs before their readers.
 func (g *Graph) Order() []*Node {
-	done := make([]bool, len(g.Nodes))
-	ready := func(n *Node) bool {
-		return n.MergedInto == None && !done[n.ID] &&
-			!slices.ContainsFunc(n.Inputs, func(input int) bool { return !done[input] })
-	}
-	var order []*Node
-	for {
-		next := slices.IndexFunc(g.Nodes, ready)
-		if next < 0 {
-			return order
+	var ready minheap.Heap[lowestID]
+	missing := make([]int, len(g.Nodes)) // how many of each node's inputs aren't in the order yet
+	for _, n := range g.Nodes {
+		missing[n.ID] = len(n.Inputs)
+		if len(n.Inputs) == 0 {
+			ready.Push(lowestID(n.ID))
 		}
-		done[next] = true
-		order = append(order, g.Nodes[next])
 	}
+	order := make([]*Node, 0, len(g.Nodes))
+	for len(ready) > 0 {
+		n := g.Nodes[ready.Pop()]
+		if n.MergedInto != None {
+			continue
+		}
+		order = append(order, n)
+		for _, reader := range g.readers[n.ID] {
+			missing[reader]--
+			if missing[reader] == 0 {
+				ready.Push(lowestID(reader))
+			}
+		}
+	}
+	return order
 }
+
+type lowestID int
+
+func (id lowestID) Before(other lowestID) bool { return id < other }
 
 // String returns the text form.
 func (g *Graph) String() string {

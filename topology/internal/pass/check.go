@@ -121,6 +121,14 @@ func checkTopics(g *graph.Graph) []Problem {
 
 // checkPermanentTopics reports changelogs of permanent stores that have an invalid name or a second writer.
 func checkPermanentTopics(g *graph.Graph) (problems []Problem) {
+	writers := map[string][]*graph.Node{}
+	for _, n := range g.Nodes {
+		if n.Role == prop.Sink {
+			writers[n.Topic] = append(writers[n.Topic], n)
+		} else if n.Store != nil {
+			writers[n.Store.Topic] = append(writers[n.Store.Topic], n)
+		}
+	}
 	for _, n := range g.Nodes {
 		if n.Store == nil || n.Store.Topic == "" {
 			continue
@@ -128,10 +136,8 @@ func checkPermanentTopics(g *graph.Graph) (problems []Problem) {
 		if complaint := nameComplaint(n.Store.Topic, plan.MaxTopicLength); complaint != "" {
 			problems = append(problems, At(n, "the name of its permanent topic "+complaint))
 		}
-		for _, other := range g.Nodes {
-			isSinkToTopic := other.Role == prop.Sink && other.Topic == n.Store.Topic
-			isLaterStoreInTopic := other.ID > n.ID && other.Store != nil && other.Store.Topic == n.Store.Topic
-			if isSinkToTopic || isLaterStoreInTopic {
+		for _, other := range writers[n.Store.Topic] {
+			if other.Role == prop.Sink || other.ID > n.ID {
 				problems = append(problems, At(other,
 					fmt.Sprintf("it writes topic %q, which only the store %q may write: choose another topic", n.Store.Topic, n.Name)))
 			}

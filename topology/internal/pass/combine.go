@@ -23,10 +23,10 @@ import (
 // while the topic still holds partial aggregates from the previous version.
 func combine(g *graph.Graph) []Problem {
 	for _, n := range g.Order() {
-		readers := g.Readers(n.ID)
 		if n.Role != prop.Repartition || g.Nodes[n.Origin].Role != prop.Grouping {
 			continue
 		}
+		readers := g.Readers(n.ID)
 		first := slices.IndexFunc(readers, func(reader int) bool { return g.Nodes[reader].Mergeable })
 		if first < 0 {
 			continue

@@ -11,16 +11,20 @@ import (
 
 // mergeRepartitions merges repartitions with the same name and input.
 func mergeRepartitions(g *graph.Graph) []Problem {
+	type declaration struct {
+		name, formerly, inputs string
+		partitions             int32
+	}
+	first := map[declaration]int{}
 	for _, n := range g.Nodes {
 		if n.Role != prop.Repartition {
 			continue
 		}
-		for _, earlier := range g.Nodes[:n.ID] {
-			if earlier.MergedInto == graph.None && earlier.Role == n.Role && earlier.Name == n.Name && earlier.Formerly == n.Formerly &&
-				earlier.Partitions == n.Partitions && slices.Equal(earlier.Inputs, n.Inputs) {
-				g.Merge(n.ID, earlier.ID)
-				break
-			}
+		d := declaration{n.Name, n.Formerly, fmt.Sprint(n.Inputs), n.Partitions}
+		if earlier, isRepeated := first[d]; isRepeated {
+			g.Merge(n.ID, earlier)
+		} else {
+			first[d] = n.ID
 		}
 	}
 	return nil
@@ -31,15 +35,17 @@ func mergeRepartitions(g *graph.Graph) []Problem {
 // declaration order. The repartition topic is named after the source's topic, which no other source reads.
 func repartitionSources(g *graph.Graph) []Problem {
 	var problems []Problem
+	keyed := newKeyedPaths(g)
+	repartitions := repartitionsByName(g)
 	for _, source := range g.Order() {
 		if source.Role != prop.Source || source.Partitioner == "" {
 			continue
 		}
 		readers := g.Readers(source.ID)
-		for len(readers) > 0 && !leadsToKeyed(g, readers[0]) {
+		for len(readers) > 0 && !keyed.leadsToKeyed(readers[0]) {
 			readers = readers[1:]
 		}
-		for len(readers) > 0 && !leadsToKeyed(g, readers[len(readers)-1]) {
+		for len(readers) > 0 && !keyed.leadsToKeyed(readers[len(readers)-1]) {
 			readers = readers[:len(readers)-1]
 		}
 		if len(readers) == 0 {
@@ -51,7 +57,7 @@ func repartitionSources(g *graph.Graph) []Problem {
 				"its records go through a repartition topic named after topic %q, whose name %s, %s", source.Topic, complaint, instead)))
 			continue
 		}
-		if other := repartitionNamed(g, source.Topic); other != nil {
+		if other := repartitions[source.Topic]; other != nil {
 			problems = append(problems, At(other, fmt.Sprintf(
 				"its repartition topic would collide with the one for source %q, which is named after topic %q: give this %s another name, %s",
 				source.Name, source.Topic, other.Kind, instead)))
@@ -64,29 +70,51 @@ func repartitionSources(g *graph.Graph) []Problem {
 	return problems
 }
 
+// keyedPaths finds the nodes that lead to a keyed operator. Unlike a walk.Memo, it can forget the answers that a change of
+// the graph has outdated.
+type keyedPaths struct {
+	g     *graph.Graph
+	known map[int]bool
+}
+
+func newKeyedPaths(g *graph.Graph) keyedPaths { return keyedPaths{g, map[int]bool{}} }
+
 // leadsToKeyed reports whether a node's records reach a keyed operator without being re-keyed or repartitioned.
-func leadsToKeyed(g *graph.Graph, id int) bool {
-	n := g.Nodes[id]
+func (k keyedPaths) leadsToKeyed(id int) bool {
+	n := k.g.Nodes[id]
 	if n.NeedsKey() {
 		return true
 	}
 	if n.Role == prop.Repartition || n.ChangesKey() {
 		return false
 	}
-	return slices.ContainsFunc(g.Readers(id), func(reader int) bool { return leadsToKeyed(g, reader) })
+	leads, isKnown := k.known[id]
+	if !isKnown {
+		leads = slices.ContainsFunc(k.g.Readers(id), k.leadsToKeyed)
+		k.known[id] = leads
+	}
+	return leads
 }
 
-// repartitionNamed returns the operator that has or can get a repartition topic with this name, or nil.
-func repartitionNamed(g *graph.Graph, name string) *graph.Node {
-	for _, n := range g.Order() {
-		switch n.Role {
-		case prop.Grouping, prop.Repartition:
-			if n.Durable && n.DurableName() == name {
-				return n
-			}
+// forget must be called for a node whose readers change.
+func (k keyedPaths) forget(id int) {
+	if _, isKnown := k.known[id]; isKnown {
+		delete(k.known, id)
+		for _, input := range k.g.Nodes[id].Inputs {
+			k.forget(input)
 		}
 	}
-	return nil
+}
+
+// repartitionsByName returns the first operator that has or can get a repartition topic, for each name of such a topic.
+func repartitionsByName(g *graph.Graph) map[string]*graph.Node {
+	byName := map[string]*graph.Node{}
+	for _, n := range slices.Backward(g.Order()) {
+		if n.Durable && (n.Role == prop.Grouping || n.Role == prop.Repartition) {
+			byName[n.DurableName()] = n
+		}
+	}
+	return byName
 }
 
 // trackKeys sets KeyChangedBy. Records are known to be partitioned by key when they leave a source (see

@@ -2,7 +2,6 @@ package pass
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/walk"
@@ -77,6 +76,12 @@ func split(g *graph.Graph) []Problem {
 // placeStores sets the stores of each sub-topology and checks their specifications.
 func placeStores(g *graph.Graph) []Problem {
 	var problems []Problem
+	storeNames := map[string]bool{}
+	for _, n := range g.Nodes {
+		if n.Store != nil {
+			storeNames[n.Store.Name] = true
+		}
+	}
 	for i := range g.SubTopologies {
 		s := &g.SubTopologies[i]
 		for _, id := range s.Nodes {
@@ -87,7 +92,7 @@ func placeStores(g *graph.Graph) []Problem {
 			s.Stores = append(s.Stores, id)
 			if err := n.Store.Validate(); err != nil {
 				problems = append(problems, At(n, err.Error()))
-			} else if complaint := indexComplaint(g, n); complaint != "" {
+			} else if complaint := indexComplaint(n, storeNames); complaint != "" {
 				problems = append(problems, At(n, complaint))
 			}
 		}
@@ -96,12 +101,12 @@ func placeStores(g *graph.Graph) []Problem {
 }
 
 // indexComplaint describes what is wrong with a node's index store, or returns "".
-func indexComplaint(g *graph.Graph, n *graph.Node) string {
+func indexComplaint(n *graph.Node, storeNames map[string]bool) string {
 	spec := n.IndexStore()
 	if spec == nil {
 		return ""
 	}
-	if slices.ContainsFunc(g.Nodes, func(other *graph.Node) bool { return other.Store != nil && other.Store.Name == spec.Name }) {
+	if storeNames[spec.Name] {
 		return fmt.Sprintf("it needs the second store %q, but another operator has that name: rename one of them", spec.Name)
 	}
 	if err := spec.Validate(); err != nil {
@@ -116,14 +121,27 @@ func checkCopartitioning(g *graph.Graph) []Problem {
 	for i := range g.SubTopologies {
 		s := &g.SubTopologies[i]
 		together := walk.NewUnion(len(s.Sources))
-		for _, id := range s.Nodes {
-			if !g.Nodes[id].NeedsKey() {
-				continue
+		indexes := s.SourceIndexes()
+		// gather joins the sources at or upstream of a node, and returns one of their indexes, or None if there is no source.
+		gather := walk.Memo(func(n *graph.Node, gather func(*graph.Node) int) int {
+			if n.ReadsTopic() {
+				n.Keyed = true
+				return indexes[n.ID]
 			}
-			met := g.SourcesOf(id)
-			for _, source := range met {
-				g.Nodes[source].Keyed = true
-				together.Join(slices.Index(s.Sources, met[0]), slices.Index(s.Sources, source))
+			first := graph.None
+			for _, input := range g.At(n.Inputs) {
+				index := gather(input)
+				if first == graph.None {
+					first = index
+				} else if index != graph.None {
+					together.Join(first, index)
+				}
+			}
+			return first
+		})
+		for _, n := range g.At(s.Nodes) {
+			if n.NeedsKey() {
+				gather(n)
 			}
 		}
 		s.Copartitioned = together.Groups()

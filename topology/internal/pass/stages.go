@@ -48,20 +48,24 @@ const (
 func pacesOf(g *graph.Graph) map[int]pace {
 	paces := map[int]pace{}
 	for _, n := range g.Order() {
-		switch {
-		case n.Role == prop.Repartition:
-			paces[n.ID] = merged
-		case n.Role == prop.LateOutput:
-			paces[n.ID] = paceOfInputs(g, g.Nodes[n.Inputs[0]], paces)
-		case n.Holds == prop.HoldsWindows && n.Emits == prop.Rows:
-			paces[n.ID] = pace(n.ID)
-		case n.Final() && !firesTimers(n), n.Holds == prop.HoldsCalls:
-			paces[n.ID] = mixed
-		default:
-			paces[n.ID] = paceOfInputs(g, n, paces)
-		}
+		paces[n.ID] = paceOf(g, n, paces)
 	}
 	return paces
+}
+
+// paceOf returns the pace of a node. paces must have those of the nodes upstream.
+func paceOf(g *graph.Graph, n *graph.Node, paces map[int]pace) pace {
+	switch {
+	case n.Role == prop.Repartition:
+		return merged
+	case n.Role == prop.LateOutput:
+		return paceOfInputs(g, g.Nodes[n.Inputs[0]], paces)
+	case n.Holds == prop.HoldsWindows && n.Emits == prop.Rows:
+		return pace(n.ID)
+	case n.Final() && !firesTimers(n), n.Holds == prop.HoldsCalls:
+		return mixed
+	}
+	return paceOfInputs(g, n, paces)
 }
 
 func paceOfInputs(g *graph.Graph, n *graph.Node, paces map[int]pace) pace {
@@ -78,14 +82,10 @@ func paceOfInputs(g *graph.Graph, n *graph.Node, paces map[int]pace) pace {
 
 // checkCycles reports sources that read their own results without the Feedback option.
 func checkCycles(g *graph.Graph) (problems []Problem) {
-	readersOf := func(from *graph.Node) []*graph.Node {
-		return slices.DeleteFunc(slices.Clone(g.Nodes), func(n *graph.Node) bool {
-			reads := slices.Contains(n.Inputs, from.ID) || feeds(from, n)
-			return !reads || n.MergedInto != graph.None
-		})
-	}
+	topics := g.Topics()
+	cycleOf := walk.Components(len(g.Nodes), func(id int) []int { return inputsThroughTopics(g.Nodes[id], topics) })
 	for _, source := range g.Nodes {
-		if source.Role == prop.Source && slices.Contains(walk.From(readersOf(source), readersOf), source) {
+		if slices.ContainsFunc(topics.Feeding(source), func(sink *graph.Node) bool { return cycleOf[sink.ID] == cycleOf[source.ID] }) {
 			problems = append(problems, At(source, fmt.Sprintf("results of its records are written to topic %q again, so their order would depend on timing: "+
 				"write them to another topic, or give From the option Feedback if the loop is what you want", source.Topic)))
 		}
@@ -93,59 +93,80 @@ func checkCycles(g *graph.Graph) (problems []Problem) {
 	return problems
 }
 
-// orderThroughTopics returns the nodes in topological order, treating each source as downstream of the sinks that
-// write its topic.
-func orderThroughTopics(g *graph.Graph) (order []int) {
-	done := map[int]bool{}
-	var visit func(id int)
-	visit = func(id int) {
-		if done[id] {
-			return
-		}
-		done[id] = true
-		for _, input := range g.Nodes[id].Inputs {
-			visit(input)
-		}
-		for _, sink := range g.Nodes {
-			if feeds(sink, g.Nodes[id]) {
-				visit(sink.ID)
-			}
-		}
-		order = append(order, id)
+// inputsThroughTopics returns the inputs of a node. For a source, those are the sinks that write its topic.
+func inputsThroughTopics(n *graph.Node, topics graph.Topics) []int {
+	inputs := slices.Clip(n.Inputs)
+	for _, sink := range topics.Feeding(n) {
+		inputs = append(inputs, sink.ID)
 	}
-	for _, n := range g.Nodes {
-		if n.MergedInto == graph.None && n.Origin == n.ID { // inserted nodes come just before their readers
-			visit(n.ID)
-		}
-	}
-	return order
+	return inputs
 }
 
 // insertStages inserts the topics and table copies that let each ordered operator receive its input in order. It also
 // sets Ordered and Eager.
+//
+// It places the declared nodes in sub-topologies one by one, each after the nodes upstream of it. If a node needs a cut,
+// the cut can affect nodes that are already placed. For example, a new copy needs every update of its table, so the table
+// becomes ordered. The pass then takes back its steps as far as the first affected node, and continues from there.
 func insertStages(g *graph.Graph) []Problem {
-	s := stager{g: g, copies: map[copyOf]int{}}
-	for {
-		findOrdered(g) // repeat after each change, because a new copy needs every update of its table
-		reader, input := s.nextCut()
-		if reader == nil {
-			return trackKeys(g)
+	s := newStager(g)
+	for s.step < len(g.Nodes) {
+		s.marks[s.step] = s.journal.mark()
+		var reader *graph.Node
+		var input int
+		if n := g.Nodes[s.step]; n.MergedInto == graph.None && n.Origin == n.ID { // inserted nodes are placed for their readers
+			reader, input = s.place(n)
 		}
-		s.cut(reader, input, s.reason(reader, input))
+		if reader == nil {
+			s.step++
+			continue
+		}
+		s.cutAndGoBack(reader, input)
 		if len(s.problems) > 0 {
 			return s.problems
 		}
 	}
+	return trackKeys(g)
 }
 
 type stager struct {
 	g        *graph.Graph
+	topics   graph.Topics
+	ordering ordering
+	keyed    keyedPaths
 	copies   map[copyOf]int
+	// names holds the names of all stores and repartition topics.
+	names    map[string]bool
 	problems []Problem
-	paces    map[int]pace
-	// parts tracks the sub-topologies formed so far. A repartition has two elements: id for its writing side, and
-	// len(g.Nodes)+id for its reading side.
-	parts walk.Union
+
+	// step is the ID of the declared node that is being placed. marks has the journal's position at the start of each step.
+	step    int
+	marks   map[int]int
+	journal *journal
+	// placedIn has the step in which each node was placed, and parts has the sub-topologies that those nodes form.
+	placedIn map[int]int
+	parts    *parts
+	// paces and byKeyWithoutWindow are valid for the placed nodes.
+	paces              map[int]pace
+	byKeyWithoutWindow map[int]bool
+	// rewired lists the nodes whose inputs the current cut has changed.
+	rewired []*graph.Node
+}
+
+func newStager(g *graph.Graph) *stager {
+	s := &stager{
+		g: g, topics: g.Topics(), ordering: findOrdered(g), keyed: newKeyedPaths(g), copies: map[copyOf]int{}, names: map[string]bool{},
+		marks: map[int]int{}, journal: &journal{}, placedIn: map[int]int{}, paces: map[int]pace{}, byKeyWithoutWindow: map[int]bool{},
+	}
+	s.parts = newParts(s.journal)
+	for _, n := range g.Nodes {
+		if n.Role == prop.Repartition {
+			s.names[n.Topic] = true
+		} else if n.Store != nil {
+			s.names[n.Store.Name] = true
+		}
+	}
+	return s
 }
 
 // copyOf identifies the copy of a table for a later stage.
@@ -154,25 +175,63 @@ type copyOf struct {
 	reason string
 }
 
-// nextCut finds the first node that can't share a task with one of its inputs, and returns both. reader is nil if
-// there is no such node.
-func (s *stager) nextCut() (reader *graph.Node, input int) {
-	s.paces = pacesOf(s.g)
-	s.parts = walk.NewUnion(2 * len(s.g.Nodes))
-	for _, id := range orderThroughTopics(s.g) {
-		n := s.g.Nodes[id]
-		for _, input := range n.Inputs {
-			movable := slices.Contains(n.Flows(), input) || slices.Contains(n.Tables, input)
-			needsCut := movable && (s.isOutOfStep(n, input) || s.isElsewhere(n, input) || s.feedsOtherInput(n, input))
-			if needsCut {
-				return n, input
-			}
-		}
-		for _, input := range n.Inputs {
-			s.parts.Join(id, s.partOf(input))
+// place places a node, after the nodes upstream of it. It stops at the first node that can't share a task with one of its
+// inputs, and returns both. reader is nil if there is no such node.
+func (s *stager) place(n *graph.Node) (reader *graph.Node, input int) {
+	if _, isPlaced := s.placedIn[n.ID]; isPlaced {
+		return nil, graph.None
+	}
+	for _, id := range inputsThroughTopics(n, s.topics) {
+		if reader, input := s.place(s.g.Nodes[id]); reader != nil {
+			return reader, input
 		}
 	}
+	if input := s.inputToCut(n); input != graph.None {
+		return n, input
+	}
+	s.paces[n.ID] = paceOf(s.g, n, s.paces)
+	s.byKeyWithoutWindow[n.ID] = s.isByKeyWithoutWindow(n)
+	s.parts.add(n, s.g.At(n.Inputs), s.topics.Feeding(n))
+	s.placedIn[n.ID] = s.step
+	s.journal.note(func() { delete(s.placedIn, n.ID) })
 	return nil, graph.None
+}
+
+// inputToCut returns the first input with which a node can't share a task, or None.
+func (s *stager) inputToCut(n *graph.Node) int {
+	hasPlainKeys := slices.ContainsFunc(n.Inputs, func(id int) bool { return s.g.Nodes[id].Role != prop.Store && !s.byKeyWithoutWindow[id] })
+	feedsOtherInput := s.parts.feedsAnotherOf(s.g.At(n.Inputs))
+	for port, input := range n.Inputs {
+		if movable := port < len(n.Flows()) || slices.Contains(n.Tables, input); !movable {
+			continue
+		}
+		isElsewhere := hasPlainKeys && s.byKeyWithoutWindow[input] && s.keyed.leadsToKeyed(n.ID) // it is partitioned differently
+		if s.isOutOfStep(n, input) || isElsewhere || feedsOtherInput(s.g.Nodes[input]) {
+			return input
+		}
+	}
+	return graph.None
+}
+
+// cutAndGoBack makes a cut, and returns to the earliest step whose outcome that may change.
+func (s *stager) cutAndGoBack(reader *graph.Node, input int) {
+	goBackTo := func(n *graph.Node) {
+		if step, isPlaced := s.placedIn[n.ID]; isPlaced {
+			s.step = min(s.step, step)
+		}
+	}
+	before := len(s.g.Nodes)
+	s.rewired = nil
+	s.cut(reader, input, s.reason(reader, input))
+	for _, n := range slices.Concat(s.rewired, s.g.Nodes[before:]) {
+		goBackTo(n)
+		s.ordering.update(n, func(ordered *graph.Node) {
+			if slices.ContainsFunc(ordered.Inputs, func(input int) bool { return s.isOutOfStep(ordered, input) }) {
+				goBackTo(ordered)
+			}
+		})
+	}
+	s.journal.undoTo(s.marks[s.step])
 }
 
 // isOutOfStep reports whether n is an ordered node that would receive input's results out of order.
@@ -188,57 +247,24 @@ func (s *stager) isOutOfStep(n *graph.Node, input int) bool {
 	return followsTask || paceOfInputs(s.g, n, s.paces) == mixed
 }
 
-// isElsewhere reports whether input is partitioned differently from n's other inputs.
-func (s *stager) isElsewhere(n *graph.Node, input int) bool {
-	return (n.NeedsKey() || leadsToKeyed(s.g, n.ID)) && s.isByKeyWithoutWindow(input) &&
-		slices.ContainsFunc(n.Inputs, func(other int) bool { return s.g.Nodes[other].Role != prop.Store && !s.isByKeyWithoutWindow(other) })
-}
-
 // isByKeyWithoutWindow reports whether a node emits windowed keys that are still partitioned by the underlying key.
-func (s *stager) isByKeyWithoutWindow(id int) bool {
-	switch n := s.g.Nodes[id]; {
+func (s *stager) isByKeyWithoutWindow(n *graph.Node) bool {
+	switch {
 	case len(n.Flows()) == 0 && len(n.Tables) == 0, n.Role == prop.Repartition, n.ChangesKey(), n.Emits == prop.WindowUpdates:
 		return false
 	case n.Windows != nil && n.Emits == prop.Rows:
 		return true
 	default:
-		return s.isByKeyWithoutWindow(n.Inputs[0])
+		return s.byKeyWithoutWindow[n.Inputs[0]]
 	}
-}
-
-// partOf returns the sub-topology in which the results of a node are read.
-func (s *stager) partOf(id int) int {
-	if s.g.Nodes[id].Role == prop.Repartition {
-		id += len(s.g.Nodes)
-	}
-	return s.parts.Find(id)
-}
-
-// feedsOtherInput reports whether the sub-topology of an input writes a topic that leads to another input of a node.
-func (s *stager) feedsOtherInput(n *graph.Node, input int) bool {
-	if len(n.Inputs) == 1 {
-		return false
-	}
-	downstream := walk.From([]int{s.partOf(input)}, func(part int) (readers []int) {
-		for _, from := range s.g.Nodes {
-			if (from.Role != prop.Repartition && from.Role != prop.Sink) || s.parts.Find(from.ID) != part {
-				continue
-			}
-			for _, to := range s.g.Nodes {
-				if (to == from && to.Role == prop.Repartition) || feeds(from, to) {
-					readers = append(readers, s.partOf(to.ID))
-				}
-			}
-		}
-		return readers
-	})[1:]
-	return slices.ContainsFunc(n.Inputs, func(other int) bool { return slices.Contains(downstream, s.partOf(other)) })
 }
 
 // cut inserts a topic between n and one of its inputs. If n looks up that input as a table, it gets its own copy of
 // the table.
 func (s *stager) cut(n *graph.Node, input int, reason string) {
 	g := s.g
+	s.rewired = append(s.rewired, n)
+	s.keyed.forget(input)
 	flows := slices.Contains(n.Flows(), input)
 	name := s.nameBefore(input) + "-for-" + reason
 	if slices.Contains(n.Tables, input) {
@@ -247,10 +273,10 @@ func (s *stager) cut(n *graph.Node, input int, reason string) {
 		n.Ordered = true
 		name += "-updates"
 		if !flows { // n doesn't receive updates, so the copy is all it needs
-			graph.Replace(n.Inputs, input, table)
+			g.ReplaceInput(n, input, table)
 			return
 		}
-		n.Inputs = append(n.Inputs, table)
+		g.SetInputs(n, append(slices.Clone(n.Inputs), table))
 		n.Lookups++
 	}
 	if from := g.Nodes[input]; !g.Nodes[from.Origin].Encodes && from.Role == prop.Step && from.Keys == prop.ByKey && from.State == prop.Stateless &&
@@ -266,7 +292,7 @@ func (s *stager) cut(n *graph.Node, input int, reason string) {
 	}
 	topic := s.topic(n, input, name)
 	topic.Place = n.Place
-	graph.Replace(n.Inputs, input, topic.ID)
+	g.ReplaceInput(n, input, topic.ID)
 }
 
 // topic adds a repartition of the results of a node. reader is the operator that needs it.
@@ -283,11 +309,10 @@ func (s *stager) topic(reader *graph.Node, from int, name string) *graph.Node {
 			"add a Repartition with a ValueSerde before it, or export the fields of the result type")))
 	case complaint != "":
 		s.problems = append(s.problems, At(reader, fmt.Sprintf(why, name, "that name "+complaint, remedy)))
-	case slices.ContainsFunc(s.g.Nodes, func(n *graph.Node) bool {
-		return (n.Role == prop.Repartition && n.Topic == name) || (n.Store != nil && n.Store.Name == name)
-	}):
+	case s.names[name]:
 		s.problems = append(s.problems, At(reader, fmt.Sprintf(why, name, "another operator needs a topic or store of that name", remedy)))
 	}
+	s.names[name] = true
 	topic := s.g.Nodes[s.g.Add(graph.Node{
 		Name: name + ".repartition", Kind: graph.Repartition, Properties: graph.Repartitions, Inputs: []int{from}, Site: reader.Site,
 		Topic: name, DeadLetter: origin.TopicDeadLetter,

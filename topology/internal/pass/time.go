@@ -43,7 +43,7 @@ func rank(g *graph.Graph) []Problem {
 	return nil
 }
 
-// findOrdered sets Ordered and Eager. It never clears Ordered.
+// ordering sets Ordered and Eager. It never clears them.
 //
 // A count's final rows don't depend on input order, but its individual updates do, and so does the row that a lookup
 // finds. The need for order therefore propagates upstream from every operator that observes updates or performs
@@ -52,25 +52,51 @@ func rank(g *graph.Graph) []Problem {
 // This applies even to a table that has opted out of ordering, if its updates go to an ordered operator. That
 // operator sorts the updates by turn. Had the table applied them in a different order, the sorted sequence could end
 // with a stale row. The ordered operator has to wait for the same inputs anyway.
-func findOrdered(g *graph.Graph) {
-	seen, lookedUp := map[int]bool{}, map[int]bool{} // tables whose updates are observed, and tables with ordered lookups
-	sorted := map[int]bool{}                         // the nodes whose results reach an ordered operator
+type ordering struct {
+	g *graph.Graph
+	// seen holds the tables whose updates are observed, and lookedUp the tables with ordered lookups. sorted holds the nodes
+	// whose results reach an ordered operator.
+	seen, lookedUp, sorted map[int]bool
+}
+
+// findOrdered returns the ordering of a graph, which it has already applied to all nodes.
+func findOrdered(g *graph.Graph) ordering {
+	o := ordering{g, map[int]bool{}, map[int]bool{}, map[int]bool{}}
 	for _, n := range slices.Backward(g.Order()) {
-		updates := n.Emits == prop.Rows && seen[n.ID] && !n.Final()
-		n.Eager = (updates && n.Store != nil) || n.Holds == prop.HoldsUpdates
-		lookupsNeedOrder := n.Emits == prop.Rows && lookedUp[n.ID]
-		updatesNeedOrder := updates && (n.Order == prop.AnyOrder || sorted[n.ID])
-		n.Ordered = n.Ordered || n.Order == prop.TimeOrder || lookupsNeedOrder || updatesNeedOrder
-		sees := !n.SkipsUpdates
-		if n.Emits == prop.MappedRows || (n.Emits == prop.Rows && n.Store == nil) {
-			sees = seen[n.ID] // n only forwards updates, so they are observed only if n's own are
+		o.update(n, func(*graph.Node) {})
+	}
+	return o
+}
+
+// update applies the ordering to a node that is new or has new inputs, and to the nodes upstream that are affected. It calls
+// nowOrdered for each node that becomes Ordered.
+func (o ordering) update(n *graph.Node, nowOrdered func(*graph.Node)) {
+	updates := n.Emits == prop.Rows && o.seen[n.ID] && !n.Final()
+	n.Eager = (updates && n.Store != nil) || n.Holds == prop.HoldsUpdates
+	lookupsNeedOrder := n.Emits == prop.Rows && o.lookedUp[n.ID]
+	updatesNeedOrder := updates && (n.Order == prop.AnyOrder || o.sorted[n.ID])
+	needsOrder := n.Order == prop.TimeOrder || lookupsNeedOrder || updatesNeedOrder
+	if needsOrder && !n.Ordered {
+		n.Ordered = true
+		nowOrdered(n)
+	}
+	sees := !n.SkipsUpdates
+	if n.Emits == prop.MappedRows || (n.Emits == prop.Rows && n.Store == nil) {
+		sees = o.seen[n.ID] // n only forwards updates, so they are observed only if n's own are
+	}
+	for _, input := range n.Flows() {
+		seen := o.seen[input] || sees
+		sorted := o.sorted[input] || n.Ordered || o.sorted[n.ID]
+		if seen != o.seen[input] || sorted != o.sorted[input] {
+			o.seen[input] = seen
+			o.sorted[input] = sorted
+			o.update(o.g.Nodes[input], nowOrdered)
 		}
-		for _, input := range n.Flows() {
-			seen[input] = seen[input] || sees
-			sorted[input] = sorted[input] || n.Ordered || sorted[n.ID]
-		}
-		for _, table := range n.Tables {
-			lookedUp[table] = lookedUp[table] || n.Ordered || lookedUp[n.ID]
+	}
+	for _, table := range n.Tables {
+		if !o.lookedUp[table] && (n.Ordered || o.lookedUp[n.ID]) {
+			o.lookedUp[table] = true
+			o.update(o.g.Nodes[table], nowOrdered)
 		}
 	}
 }
@@ -95,10 +121,10 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 			needed[input] = needed[input] || n.Ordered || (needed[n.ID] && !n.Final())
 		}
 	}
-	paces := pacesOf(g)
-	isUnmerged := func(source int) bool { return !g.Nodes[source].Merged }
+	sequences := newSequences(g)
+	getsUnmerged := hasSource(g, func(source *graph.Node) bool { return !source.Merged })
 	isOutOfStep := func(id int) bool {
-		return paceOfInputs(g, g.Nodes[id], paces) != merged || slices.ContainsFunc(g.SourcesOf(id), isUnmerged)
+		return paceOfInputs(g, g.Nodes[id], sequences.paces) != merged || getsUnmerged(g.Nodes[id])
 	}
 	for _, n := range g.Nodes {
 		if n.ReadsClock && n.Role == prop.Store {
@@ -107,12 +133,12 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 			n.InStep = !isOutOfStep(n.ID)
 		}
 		if n.Role == prop.Repartition {
-			n.InSequence, n.AsArrived = followsState(g, n, paces)
+			n.InSequence, n.AsArrived = sequences.followsState(n)
 		}
 	}
-	for i, s := range g.SubTopologies {
-		fed := fedBy(g, i)
-		if at := slices.IndexFunc(s.Sources, func(id int) bool { return fed[id] && g.Nodes[id].Merged }); at >= 0 {
+	isFedByItsReader := sourcesOnCycles(g)
+	for _, s := range g.SubTopologies {
+		if at := slices.IndexFunc(s.Sources, func(id int) bool { return isFedByItsReader[id] && g.Nodes[id].Merged }); at >= 0 {
 			problems = append(problems, sharedStoreProblem(g, &s, g.Nodes[s.Sources[at]]))
 		}
 	}
@@ -122,31 +148,11 @@ func trackOrder(g *graph.Graph) (problems []Problem) {
 	return problems
 }
 
-// followsState reports whether the reader of a repartition must keep its records in the order they were written. That
-// is necessary if they come from a stateful operator or a table-table join, because swapping two updates would leave
-// a stale row. The results are for Node.InSequence and Node.AsArrived.
-//
-// The exception is an ordered operator whose results are then delayed, for example by a call. They are written out of
-// order, so the reader has to sort them.
-func followsState(g *graph.Graph, repartition *graph.Node, paces map[int]pace) (inSequence, asArrived bool) {
-	inStep, sources := paces[repartition.Inputs[0]] == merged, g.SourcesOf(repartition.ID)
-	inOrder := inStep && !slices.ContainsFunc(sources, func(id int) bool { return !g.Nodes[id].Merged && !g.Nodes[id].Feedback })
-	for next := slices.Clone(repartition.Inputs); len(next) > 0; next = next[1:] {
-		n := g.Nodes[next[0]]
-		stateful := n.State == prop.FromInputs || (n.Emits == prop.Rows && len(n.Tables) > 1)
-		switch {
-		case n.Role == prop.Repartition, n.Final() && !inStep:
-		case n.Role == prop.LateOutput:
-			next = append(next, g.Nodes[n.Inputs[0]].Inputs...)
-		case n.State == prop.FromInputs && n.Order == prop.ArrivalOrder && !n.Ordered:
-			return true, true
-		case stateful && n.Ordered && inOrder:
-			inSequence = true
-		default:
-			next = append(next, n.Senders()...)
-		}
-	}
-	return inSequence, inSequence && slices.ContainsFunc(sources, func(id int) bool { return g.Nodes[id].Feedback })
+// hasSource returns a function that reports whether a matching source or repartition is upstream of a node, within the node's
+// sub-topology.
+func hasSource(g *graph.Graph, matches func(source *graph.Node) bool) func(*graph.Node) bool {
+	reaches := walk.Reaches(g.InputsInTask, func(n *graph.Node) bool { return n.ReadsTopic() && matches(n) })
+	return func(n *graph.Node) bool { return slices.ContainsFunc(g.At(n.Inputs), reaches) }
 }
 
 // sharedStoreProblem describes a sub-topology that would wait for a topic that it feeds. insertStages breaks all such
@@ -163,29 +169,32 @@ func sharedStoreProblem(g *graph.Graph, s *graph.SubTopology, topic *graph.Node)
 
 const waitsForItself = "its tasks would wait for their own results, which is a bug in Leat: report it"
 
-// fedBy returns the sources and repartitions downstream of a sub-topology, including those reached through topics
-// that the app both writes and reads.
-func fedBy(g *graph.Graph, sub int) map[int]bool {
-	fed := map[int]bool{}
-	walk.From([]int{sub}, func(sub int) (readers []int) {
-		for _, sink := range g.SubTopologies[sub].Sinks {
-			for reader, s := range g.SubTopologies {
-				for _, source := range s.Sources {
-					if sink == source || feeds(g.Nodes[sink], g.Nodes[source]) {
-						fed[source] = true
-						readers = append(readers, reader)
-					}
-				}
-			}
+// sourcesOnCycles returns the sources and repartitions that are downstream of the sub-topology that reads them, also through
+// topics that the app both writes and reads.
+func sourcesOnCycles(g *graph.Graph) map[int]bool {
+	topics := g.Topics()
+	writersOf := func(source *graph.Node) (subs []int) {
+		if source.Role == prop.Repartition {
+			return []int{source.SubTopology}
 		}
-		return readers
+		for _, sink := range topics.Feeding(source) {
+			subs = append(subs, sink.SubTopology)
+		}
+		return subs
+	}
+	cycleOf := walk.Components(len(g.SubTopologies), func(sub int) (writers []int) {
+		for _, source := range g.At(g.SubTopologies[sub].Sources) {
+			writers = append(writers, writersOf(source)...)
+		}
+		return writers
 	})
-	return fed
-}
-
-// feeds reports whether sink writes the topic that source reads. It ignores Feedback sources.
-func feeds(sink, source *graph.Node) bool {
-	return sink.Role == prop.Sink && sink.Calls == prop.NoCalls && source.Role == prop.Source && sink.Topic == source.Topic && !source.Feedback
+	onCycles := map[int]bool{}
+	for reader, s := range g.SubTopologies {
+		for _, source := range g.At(s.Sources) {
+			onCycles[source.ID] = slices.ContainsFunc(writersOf(source), func(writer int) bool { return cycleOf[writer] == cycleOf[reader] })
+		}
+	}
+	return onCycles
 }
 
 // trackTime sets Held, Awaited, BeforeIdleWindows and the ranks of repartitions. It also sets Timed and ReadsTurns. Only the

@@ -10,7 +10,7 @@ import (
 
 // Count implements plan.Processor. It reads the counters that all outlets keep anyway, so an expectation costs nothing per record.
 func (i *Instance) Count(e plan.Expectation) plan.Count {
-	all := i.nodes
+	all := i.nodes.tally()
 	n := all.ordered[slices.IndexFunc(all.ordered, func(n *node) bool { return n.Name == e.Operator })]
 	received := int64(all.receivedBy(n.ID))
 	sent := int64(all.sentBy(n.ID))
@@ -30,16 +30,6 @@ func (i *Instance) Count(e plan.Expectation) plan.Count {
 		return plan.Count{Good: sent, All: int64(all.receivedBy(n.Inputs[0]))}
 	}
 	return plan.Count{Good: sent, All: received}
-}
-
-// sentAsideBy returns the number of records in a node's side outputs.
-func (all nodes) sentAsideBy(id int) (records uint64) {
-	for _, n := range all.ordered {
-		if n.Role == prop.SideOutput && n.Inputs[0] == id {
-			records += all.sentBy(n.ID)
-		}
-	}
-	return records
 }
 
 // collectDecisions fetches the outcomes of the messages that an event-sourced entity has handled since the last call.

@@ -37,7 +37,7 @@ func (f *failure) deadLetter() *plan.Record {
 	l.add(plan.HeaderOperator, f.Operator)
 	l.add(plan.HeaderError, printable.Shorten(f.err.Error(), longestError))
 	l.addNumber(plan.HeaderPartition, int64(i.Ctx.Task().Partition))
-	var path []int
+	var path map[int]bool
 	knowsSource := i.record != nil && !f.lags
 	if knowsSource {
 		from := i.part.Sources[i.source]
@@ -56,7 +56,7 @@ func (f *failure) deadLetter() *plan.Record {
 	case f.encode != nil:
 		f.addInput(l, knowsSource)
 	}
-	if overwrites := Overwrites(i.Graph, i.code, f.node); overwrites != "" {
+	if overwrites := i.Paths.Overwrites(f.node); overwrites != "" {
 		l.add(plan.HeaderOverwrites, overwrites)
 	}
 	if _, isExpired := f.err.(expiredError); isExpired {
@@ -72,7 +72,7 @@ func (f *failure) deadLetter() *plan.Record {
 }
 
 // addPath adds the headers needed to redrive a dead letter from its source.
-func (f *failure) addPath(l *deadLetter, path []int) {
+func (f *failure) addPath(l *deadLetter, path map[int]bool) {
 	l.addNumber(plan.HeaderRedrives, int64(f.I.Redrive.Count()))
 	var elements []string
 	for _, n := range multipliers(f.I.nodes, path, f.node) {
@@ -106,13 +106,21 @@ func (f *failure) addInput(l *deadLetter, hasSource bool) {
 // sources would work for now, but an upstream source will still be in the node's task if a later deploy splits the
 // sub-topology.
 func sourceBefore(i *Instance, node int) int {
-	for next := append([]int{node}, i.part.Sources...); ; { // the loop ends, because a task reads at least one of its sources
-		id := next[0]
-		next = next[1:]
-		if source := slices.Index(i.part.Sources, id); source < 0 {
-			next = slices.Concat(i.Graph.Nodes[id].Senders(), next)
-		} else if i.Ctx.Reads(source) {
+	searched := map[int]bool{}
+	next := append(slices.Clone(i.part.Sources), node) // a stack, whose top is at the end
+	slices.Reverse(next[:len(next)-1])
+	for { // the loop ends, because a task reads at least one of its sources
+		id := next[len(next)-1]
+		next = next[:len(next)-1]
+		source, isSource := i.sourceIndexes[id]
+		if isSource && i.Ctx.Reads(source) {
 			return source
+		}
+		if !isSource && !searched[id] {
+			searched[id] = true
+			for _, sender := range slices.Backward(i.Graph.Nodes[id].Senders()) {
+				next = append(next, sender)
+			}
 		}
 	}
 }

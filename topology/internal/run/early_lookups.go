@@ -71,11 +71,11 @@ func (e *EarlyLookups) countMiss(join string, timestamp int64) error {
 
 // MissCounter returns the function that a join calls with the time of each record that has found no row.
 func (i *Instance) MissCounter(join *graph.Node) func(timestamp int64) error {
-	streamSources := append(i.Graph.SourcesOf(join.Inputs[0]), join.Inputs[0])
+	streamSources := append(i.Paths.Sources.Before(i.Graph.Nodes[join.Inputs[0]]), join.Inputs[0])
 	feedsStream := func(source int) bool { return slices.Contains(streamSources, source) }
 	var tables []*EarlyLookups
 	for _, table := range i.Graph.StoredTables(join) {
-		if !slices.ContainsFunc(i.Graph.SourcesOf(table.ID), feedsStream) { // early misses are normal if the stream itself fills the table
+		if !slices.ContainsFunc(i.Paths.Sources.Before(table), feedsStream) { // early misses are normal if the stream itself fills the table
 			tables = append(tables, i.EarlyLookups(table))
 		}
 	}

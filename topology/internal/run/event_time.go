@@ -32,6 +32,8 @@ type stage struct {
 	node      *node
 	operators []Stateful
 	timed     []Timed
+	// lastReader keeps [EventTime.connect] from listing the stage twice for one node.
+	lastReader *node
 }
 
 // EventTime passes watermarks from the sources of a task through its operators, and stamps the results that they create.
@@ -101,7 +103,8 @@ func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]in
 		var from []*stage
 		for _, sender := range n.Senders() {
 			for _, s := range all.byID[sender].stages {
-				if !slices.Contains(from, s) {
+				if s.lastReader != n {
+					s.lastReader = n
 					from = append(from, s)
 				}
 			}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -34,31 +35,39 @@ func (i *Instance) KeepsExpired() bool { return i.Stamp.Redriven && len(i.deadLe
 
 // KeepsExpiredIn returns the dead-letter topic for redriven records that reach n too late. That is n's own topic or
 // the nearest one upstream. The result has at most one element.
-func KeepsExpiredIn(g *graph.Graph, n *graph.Node) []string {
-	if !canBeTooLateFor(g, n) {
+func (p *Paths) KeepsExpiredIn(n *graph.Node) []string {
+	if !p.canBeTooLateFor(n) {
 		return nil
 	}
-	for _, before := range g.Upstream(n) {
-		if topics := before.DeadLetters(); len(topics) > 0 {
-			return topics[:1]
-		}
+	if before, found := p.deadLettersBefore(n); found {
+		return before.DeadLetters()[:1]
 	}
 	return nil
 }
 
 // canBeTooLateFor reports whether a record can be too old for n, or for a table that n looks up.
-func canBeTooLateFor(g *graph.Graph, n *graph.Node) bool {
+func (p *Paths) canBeTooLateFor(n *graph.Node) bool {
 	if n.Expires && n.Role != prop.Store {
 		return true
 	}
-	return n.Enriches && slices.ContainsFunc(g.StoredTables(n), func(table *graph.Node) bool { return table.Expires })
+	return n.Enriches && slices.ContainsFunc(n.Tables, p.looksUpExpiring)
+}
+
+// looksUpExpiring returns a function that reports whether a lookup in a table reads a store whose history expires.
+func looksUpExpiring(g *graph.Graph) func(table int) bool {
+	return walk.Memo(func(id int, of func(int) bool) bool {
+		if table := g.Nodes[id]; table.Store != nil {
+			return table.Expires
+		}
+		return slices.ContainsFunc(g.Nodes[id].Tables, of)
+	})
 }
 
 // keep writes an expired record back to a dead-letter topic, preferably the one it came from.
 func (f *failure) keep() error {
 	i := f.I
 	g := f.I.Graph
-	topics := append(KeepsExpiredIn(g, g.Nodes[f.node]), slices.Sorted(maps.Keys(i.deadLetters))...)
+	topics := append(i.Paths.KeepsExpiredIn(g.Nodes[f.node]), slices.Sorted(maps.Keys(i.deadLetters))...)
 	if r := i.Redrive; r != nil && r.deadLetter != nil {
 		topics = append(g.Nodes[r.operator].DeadLetters(), topics...)
 	}

@@ -1,8 +1,6 @@
 package run
 
 import (
-	"slices"
-
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -35,11 +33,21 @@ func (i *Instance) isIncluded(generation int64) bool {
 
 // feedsLaterRebuild reports whether a node is a table, and a store downstream was rebuilt without it.
 func (i *Instance) feedsLaterRebuild(table *graph.Node) bool {
-	if table.Store == nil || table.Emits != prop.Rows {
+	if table.Store == nil || table.Emits != prop.Rows || len(i.Time.deployment.RebuiltIn) == 0 {
 		return false
 	}
-	downstream := walk.From([]*graph.Node{table}, func(n *graph.Node) []*graph.Node { return i.Graph.Receivers(n.ID) })
-	return slices.ContainsFunc(downstream, func(n *graph.Node) bool { return i.rebuiltIn(n) > i.rebuiltIn(table) })
+	return i.latestRebuild(table) > i.rebuiltIn(table)
+}
+
+// newLatestRebuild returns a function that finds the greatest [Instance.rebuiltIn] at or downstream of a node.
+func (i *Instance) newLatestRebuild() func(*graph.Node) int64 {
+	return walk.Memo(func(n *graph.Node, of func(*graph.Node) int64) int64 {
+		latest := i.rebuiltIn(n)
+		for _, receiver := range i.Graph.Receivers(n.ID) {
+			latest = max(latest, of(receiver))
+		}
+		return latest
+	})
 }
 
 // asNewUpdate makes all downstream stores accept a table's updates, even if a record in flight caused them. A kept table

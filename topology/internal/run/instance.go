@@ -17,6 +17,7 @@ import (
 type Instance struct {
 	Ctx   plan.Context
 	Graph *graph.Graph
+	Paths *Paths
 	// Registry is the Schema Registry of the app, or nil.
 	Registry *serde.Registry
 	// Tracer is nil unless tracing is enabled.
@@ -39,6 +40,10 @@ type Instance struct {
 	part  *graph.SubTopology
 	code  []Code
 	nodes nodes
+	// sourceIndexes has the position of each source in part.Sources, by node ID.
+	sourceIndexes map[int]int
+	eventTimes    *graph.EventTimes
+	latestRebuild func(*graph.Node) int64
 	// compiling is the node whose Compile is running.
 	compiling *node
 	// sinks and deadLetters are indexes into plan.SubTopology.Sinks, by node and by topic.
@@ -74,8 +79,10 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 		Ctx: ctx, Graph: g, Registry: registry, Tables: map[int]any{}, LateCopies: map[int][]any{}, part: part, code: code, nodes: newNodes(g, part),
 		sinks: sinks, deadLetters: deadLetters, entries: map[string]*Inlet{}, standIns: map[AnyRecord]func() encodedInput{},
 		collectedSinks: map[string]*collectedSink{}, earlyLookups: map[int]*EarlyLookups{},
-		before: map[int]func(*plan.Record) (bool, error){},
+		before: map[int]func(*plan.Record) (bool, error){}, Paths: NewPaths(g, code), sourceIndexes: part.SourceIndexes(),
 	}
+	i.eventTimes = g.EventTimes(i.FormerLag)
+	i.latestRebuild = i.newLatestRebuild()
 	if _, provisional := ctx.(plan.ProvisionalContext); !provisional {
 		i.Tracer = ctx.Tracer()
 	}

@@ -11,7 +11,7 @@ import (
 //
 // Suppose that one-minute windows with a ten-second grace period feed hourly windows. The 12:59 window closes at
 // 13:00:10, so its result has that turn. But the result belongs to the 12:00 hour, which must wait for it. The hourly
-// operator's event time therefore doesn't reach 13:00 until turn 13:00:10. See graph.Graph.EventTime.
+// operator's event time therefore doesn't reach 13:00 until turn 13:00:10. See [graph.EventTimes].
 type Lag struct {
 	at *current
 	// eventTime is nil if no upstream operator lags.
@@ -22,7 +22,7 @@ type Lag struct {
 
 // LagOf returns the lag of a node's input.
 func (i *Instance) LagOf(n *graph.Node) Lag {
-	return Lag{at: &i.current, eventTime: i.Graph.EventTime(n.ID, i.FormerLag), asked: plan.NoTime, answer: plan.NoTime}
+	return Lag{at: &i.current, eventTime: i.eventTimes.Of(n.ID), asked: plan.NoTime, answer: plan.NoTime}
 }
 
 // FormerLag returns a node's entry in [plan.Deployment.FormerLags], or the zero value.

@@ -1,8 +1,7 @@
 package run
 
 import (
-	"slices"
-
+	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -19,6 +18,8 @@ type node struct {
 	outlet *AnyOutlet
 	// forwards is set for a [Forward] node.
 	forwards bool
+	// sideOutputs lists the IDs of the node's side outputs.
+	sideOutputs []int
 	// onlyReader lets [Instance.Locate] follow a chain of operators. It is nil unless the outlet has exactly one reader.
 	onlyReader *node
 	// stateful lists the operator's parts that have a store or timers, in the order they run.
@@ -81,10 +82,22 @@ type nodes struct {
 
 func newNodes(g *graph.Graph, part *graph.SubTopology) nodes {
 	all := nodes{byID: make([]*node, len(g.Nodes))}
-	writtenElsewhere := slices.DeleteFunc(slices.Clone(part.Sources), func(id int) bool { return slices.Contains(part.Nodes, id) })
-	for _, id := range slices.Concat(writtenElsewhere, part.Nodes) {
+	for _, id := range part.Nodes {
 		all.byID[id] = &node{Node: g.Nodes[id]}
+	}
+	for _, id := range part.Sources {
+		if isWrittenElsewhere := all.byID[id] == nil; isWrittenElsewhere {
+			all.byID[id] = &node{Node: g.Nodes[id]}
+			all.ordered = append(all.ordered, all.byID[id])
+		}
+	}
+	for _, id := range part.Nodes {
 		all.ordered = append(all.ordered, all.byID[id])
+	}
+	for _, n := range all.ordered {
+		if n.Role == prop.SideOutput {
+			all.byID[n.Inputs[0]].sideOutputs = append(all.byID[n.Inputs[0]].sideOutputs, n.ID)
+		}
 	}
 	return all
 }
@@ -118,25 +131,47 @@ func (all nodes) readersOf(g *graph.Graph, id int) (readers []reader) {
 	return readers
 }
 
+// tally reads the outlets' counters at one instant. A [Forward] node has no counter for its input, so the tally adds up those
+// upstream, once for each such node.
+type tally struct {
+	nodes
+	forwarded map[int]uint64
+}
+
+func (all nodes) tally() *tally { return &tally{nodes: all} }
+
 // sentBy returns the number of records that a node has emitted.
-func (all nodes) sentBy(id int) (records uint64) {
-	n := all.byID[id]
+func (t *tally) sentBy(id int) (records uint64) {
+	n := t.byID[id]
 	if n == nil { // it runs in another sub-topology
 		return 0
 	}
 	if n.outlet != nil {
 		records = n.outlet.sent
 	}
-	if n.forwards {
-		records += all.receivedBy(id)
+	if !n.forwards {
+		return records
 	}
-	return records
+	forwarded, isKnown := t.forwarded[id]
+	if !isKnown {
+		forwarded = t.receivedBy(id)
+		if t.forwarded == nil {
+			t.forwarded = map[int]uint64{}
+		}
+		t.forwarded[id] = forwarded
+	}
+	return records + forwarded
 }
 
 // receivedBy returns the number of records that a node has received from upstream.
-func (all nodes) receivedBy(id int) (records uint64) {
-	for _, from := range all.byID[id].Flows() {
-		records += all.sentBy(from)
+func (t *tally) receivedBy(id int) uint64 { return t.sentByAll(t.byID[id].Flows()) }
+
+// sentAsideBy returns the number of records in a node's side outputs.
+func (t *tally) sentAsideBy(id int) uint64 { return t.sentByAll(t.byID[id].sideOutputs) }
+
+func (t *tally) sentByAll(ids []int) (records uint64) {
+	for _, id := range ids {
+		records += t.sentBy(id)
 	}
 	return records
 }

@@ -144,8 +144,9 @@ func (o *observer) examineSource(ctx plan.Context, n *node, process func([]plan.
 
 // Operators implements plan.Observable.
 func (o *observer) Operators(tell func(plan.OperatorFigures)) {
+	all := o.all.tally()
 	for _, n := range o.all.ordered {
-		now := o.all.totalsOf(n)
+		now := all.totalsOf(n)
 		n.figures.Operator = n.Name
 		n.figures.In += now.in - n.told.in // a source has already counted the records that it has read
 		n.figures.Out = now.out - n.told.out
@@ -164,7 +165,7 @@ func (o *observer) Operators(tell func(plan.OperatorFigures)) {
 type totals struct{ in, out, unmatched uint64 }
 
 // totalsOf derives an operator's totals from the counters of the outlets.
-func (all nodes) totalsOf(n *node) totals {
+func (all *tally) totalsOf(n *node) totals {
 	t := totals{out: all.sentBy(n.ID), unmatched: n.unmatched}
 	if n.compiled {
 		t.in = all.receivedBy(n.ID)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
@@ -35,7 +36,7 @@ func (i *Instance) EmitOpen() error {
 			}
 			if c := openResults(n, s); c == nil {
 				continue
-			} else if n.Emits == prop.Records && !endsInRows(i.Graph, i.code, n.Node) {
+			} else if n.Emits == prop.Records && !i.Paths.endsInRows(n.Node) {
 				i.Ctx.Warn(n.Name, errNoPartner)
 			} else if err := c.EmitOpen(); err != nil {
 				return err
@@ -91,35 +92,38 @@ type passage struct {
 	written, refused bool
 }
 
-// passageOf determines what happens to provisional records that are sent to n.
-func passageOf(g *graph.Graph, n *graph.Node) passage {
+// passageOf determines what happens to provisional records that are sent to n. behind is the result of [passageBehind].
+func passageOf(g *graph.Graph, n *graph.Node, behind func(*graph.Node) passage) passage {
 	switch {
 	case n.State != prop.Stateless || whyNotProvisional(g, n) != "":
 		return passage{refused: true}
 	case n.Role == prop.Sink:
 		return passage{written: true}
 	}
-	return passageBehind(g, n)
+	return behind(n)
 }
 
-func passageBehind(g *graph.Graph, n *graph.Node) (all passage) {
-	for _, r := range g.Receivers(n.ID) {
-		p := passageOf(g, r)
-		all = passage{all.written || p.written, all.refused || p.refused}
-	}
-	return all
+// passageBehind returns a function that determines what happens to the provisional records that a node emits.
+func passageBehind(g *graph.Graph) func(*graph.Node) passage {
+	return walk.Memo(func(n *graph.Node, behind func(*graph.Node) passage) (all passage) {
+		for _, r := range g.Receivers(n.ID) {
+			p := passageOf(g, r, behind)
+			all = passage{all.written || p.written, all.refused || p.refused}
+		}
+		return all
+	})
 }
 
 // takesProvisional reports whether provisional input records should be sent to an operator.
 func (i *Instance) takesProvisional(node int) bool {
-	return passageOf(i.Graph, i.Graph.Nodes[node]).written
+	return passageOf(i.Graph, i.Graph.Nodes[node], i.Paths.passageBehind).written
 }
 
 // sendProvisional sends the current record, which is provisional, to the operators that accept it.
 func (s *source) sendProvisional() error {
 	i := s.I
 	n := s.I.Graph.Nodes[s.node]
-	p := passageBehind(i.Graph, n)
+	p := i.Paths.passageBehind(n)
 	if p.refused && !s.internal {
 		i.Ctx.Dropped(n.Name, plan.DropProvisional, nil)
 	}
@@ -131,12 +135,13 @@ func (s *source) sendProvisional() error {
 	return s.send()
 }
 
-// endsInRows reports whether all of a node's results end up in tables or compacted topics, where later results can
-// replace them.
-func endsInRows(g *graph.Graph, code []Code, n *graph.Node) bool {
-	receivers := g.Receivers(n.ID)
-	return len(receivers) > 0 && !slices.ContainsFunc(receivers, func(r *graph.Node) bool {
-		table := r.Store != nil && code[r.Origin].Rows != nil
-		return !table && !r.Compacted && !endsInRows(g, code, r)
+// endsInRows returns a function that reports whether all of a node's results end up in tables or compacted topics, where later
+// results can replace them.
+func endsInRows(g *graph.Graph, code []Code) func(*graph.Node) bool {
+	return walk.Memo(func(n *graph.Node, endsInRows func(*graph.Node) bool) bool {
+		receivers := g.Receivers(n.ID)
+		return len(receivers) > 0 && !slices.ContainsFunc(receivers, func(r *graph.Node) bool {
+			return !isTable(r, code) && !r.Compacted && !endsInRows(r)
+		})
 	})
 }

@@ -37,25 +37,33 @@ import (
 //
 // A deploy may have inserted the Repartition, which moves the downstream operators to another task. Their older dead
 // letters still re-enter at the source. If one can't be redriven, the source's task needs a topic to write it back to.
-func RedrivesThrough(g *graph.Graph, n *graph.Node) (topics []string) {
-	if n.Role != prop.Repartition || !followsSource(g, n) {
+func (p *Paths) RedrivesThrough(n *graph.Node) []string {
+	if n.Role != prop.Repartition || !p.followsSource(n) {
 		return nil
 	}
-	walk.From([]*graph.Node{n}, func(n *graph.Node) []*graph.Node {
-		readers := g.Receivers(n.ID)
-		for _, reader := range readers {
-			topics = append(topics, reader.DeadLetters()...)
-		}
-		return slices.DeleteFunc(readers, func(reader *graph.Node) bool { return !canBePassed(reader) })
-	})
-	return topics[:min(1, len(topics))]
+	sender, found := p.deadLettersBehind(n)
+	if !found {
+		return nil
+	}
+	receivers := p.g.Receivers(sender.ID)
+	return receivers[slices.IndexFunc(receivers, hasDeadLetters)].DeadLetters()[:1]
 }
 
-// followsSource reports whether a source's records reach n through nothing but stateless steps.
-func followsSource(g *graph.Graph, n *graph.Node) bool {
-	return slices.ContainsFunc(n.Senders(), func(id int) bool {
-		sender := g.Nodes[id]
-		return sender.Role == prop.Source || (sender.Role == prop.Step && isStateless(sender) && followsSource(g, sender))
+// deadLettersBehind returns a function that finds the nearest node, at or downstream of a node, that sends its records to an
+// operator with dead letters. It searches only through nodes that can be passed.
+func deadLettersBehind(g *graph.Graph) func(*graph.Node) (sender *graph.Node, found bool) {
+	passable := func(n *graph.Node) []*graph.Node {
+		return slices.DeleteFunc(g.Receivers(n.ID), func(reader *graph.Node) bool { return !canBePassed(reader) })
+	}
+	return walk.Nearest(passable, func(n *graph.Node) bool { return slices.ContainsFunc(g.Receivers(n.ID), hasDeadLetters) })
+}
+
+// followsSource returns a function that reports whether a source's records reach a node through nothing but stateless steps.
+func followsSource(g *graph.Graph) func(*graph.Node) bool {
+	return walk.Memo(func(n *graph.Node, follows func(*graph.Node) bool) bool {
+		return slices.ContainsFunc(g.SendersOf(n), func(sender *graph.Node) bool {
+			return sender.Role == prop.Source || (sender.Role == prop.Step && isStateless(sender) && follows(sender))
+		})
 	})
 }
 
@@ -221,46 +229,46 @@ func canBePassed(n *graph.Node) bool { return isStateless(n) || n.Past == prop.O
 
 // pathTo returns the nodes between from and operator, inclusive. It returns nil if there is no such path, if a node
 // before the operator can't be passed, or if a record can't safely take the path twice.
-func (r redriver) pathTo(operator, from int) []int {
-	inputs := func(id int) []int { return r.Graph.Nodes[id].Flows() }
-	upstream := walk.From([]int{operator}, inputs)
-	path := walk.From([]int{from}, func(sender int) []int {
-		return slices.DeleteFunc(slices.Clone(upstream), func(id int) bool { return !slices.Contains(inputs(id), sender) })
+func (r redriver) pathTo(operator, from int) (path map[int]bool) {
+	receivers := map[int][]int{} // only those that lead to the operator
+	walk.From([]int{operator}, func(id int) []int {
+		for _, input := range r.Graph.Nodes[id].Flows() {
+			receivers[input] = append(receivers[input], id)
+		}
+		return r.Graph.Nodes[id].Flows()
 	})
-	isObstacle := func(id int) bool {
+	path = map[int]bool{}
+	for _, id := range walk.From([]int{from}, func(sender int) []int { return receivers[sender] }) {
 		n := r.Graph.Nodes[id]
-		return id != operator && !(canBePassed(n) && r.canRepeat(n, path))
+		if id != operator && !(canBePassed(n) && r.canRepeat(n, len(receivers[id]))) {
+			return nil
+		}
+		path[id] = true
 	}
-	if !slices.Contains(path, operator) || slices.ContainsFunc(path, isObstacle) {
+	if !path[operator] {
 		return nil
 	}
 	return path
 }
 
 // canRepeat reports whether n can process a record again and deliver it exactly once, only to the failed operator.
-// That isn't possible if n is a processor (which may emit any number of records), or if the path forks after n.
-func (r redriver) canRepeat(n *graph.Node, path []int) bool {
+// That isn't possible if n is a processor (which may emit any number of records), or if the path forks after n. onPath
+// is the number of inputs on the path that receive n's records.
+func (r redriver) canRepeat(n *graph.Node, onPath int) bool {
 	own := r.nodes.byID[n.ID]
 	isProcessor := isStateless(n) && own != nil && len(own.stateful) > 0
 	if isProcessor || r.Tables[n.ID] != nil {
 		return false
 	}
 	readers := r.Graph.Readers(n.ID)
-	onPath := 0
-	for _, reader := range readers {
-		for _, input := range r.Graph.Nodes[reader].Flows() {
-			if slices.Contains(path, reader) && input == n.ID {
-				onPath++
-			}
-		}
-	}
-	return onPath == 1 || r.Graph.Nodes[readers[0]].Role == prop.SideOutput // a record takes only one of several branches
+	branches := len(readers) > 0 && r.Graph.Nodes[readers[0]].Role == prop.SideOutput // a record takes only one of several branches
+	return onPath == 1 || branches
 }
 
 // multipliers returns the one-to-many nodes on the path to an operator, in topological order.
-func multipliers(all nodes, path []int, operator int) (several []*node) {
+func multipliers(all nodes, path map[int]bool, operator int) (several []*node) {
 	for _, n := range all.ordered {
-		if n.element != nil && slices.Contains(path, n.ID) && n.ID != operator {
+		if n.element != nil && path[n.ID] && n.ID != operator {
 			several = append(several, n)
 		}
 	}

@@ -105,7 +105,9 @@ func newStamper(i *Instance, n *graph.Node) *stamper {
 	}
 	s := &stamper{i: i, node: n, latest: plan.Turn{Time: plan.NoTime}, handover: h}
 	if n.InSequence {
-		s.sources = i.Graph.SourceIndexes(i.part, n, func(n *graph.Node) []int { return n.Inputs })
+		for _, source := range i.Paths.Sources.Before(n) {
+			s.sources = append(s.sources, i.sourceIndexes[source])
+		}
 		s.missesSources = len(s.sources) < len(i.part.Sources)
 	}
 	hasUnorderedTurns := n.AsArrived || i.mayGetCorrections(n)

@@ -46,7 +46,7 @@ func (s *source) valueDecoder(input *AnyInput, blockSize int) fieldDecoder {
 // skipsValues reports whether the source can skip decoding values. If so, it saves decode for the console's samples.
 func (s *source) skipsValues(decode func([]byte) (any, error)) bool {
 	g := s.I.Graph
-	if s.decoder.movesTime != nil || s.Policy.Skip || !onlyCounted(g, s.node) {
+	if s.decoder.movesTime != nil || s.Policy.Skip || !s.I.Paths.onlyCounted(s.node) {
 		return false
 	}
 	for _, id := range append(g.Readers(s.node), s.node) {
@@ -57,17 +57,19 @@ func (s *source) skipsValues(decode func([]byte) (any, error)) bool {
 	return true
 }
 
-// onlyCounted reports whether a node's results go only to operators that ignore values, such as Count.
-func onlyCounted(g *graph.Graph, node int) bool {
-	readers := g.Readers(node)
-	return len(readers) > 0 && !slices.ContainsFunc(readers, func(id int) bool {
-		switch n := g.Nodes[id]; {
-		case !n.IgnoresValues:
-			return true
-		case n.Store == nil:
-			return !onlyCounted(g, id)
-		}
-		return slices.ContainsFunc(g.Readers(id), func(reader int) bool { return g.Nodes[reader].Role == prop.LateOutput })
+// onlyCounted returns a function that reports whether a node's results go only to operators that ignore values, such as Count.
+func onlyCounted(g *graph.Graph) func(id int) bool {
+	return walk.Memo(func(node int, onlyCounted func(int) bool) bool {
+		readers := g.Readers(node)
+		return len(readers) > 0 && !slices.ContainsFunc(readers, func(id int) bool {
+			switch n := g.Nodes[id]; {
+			case !n.IgnoresValues:
+				return true
+			case n.Store == nil:
+				return !onlyCounted(id)
+			}
+			return slices.ContainsFunc(g.Readers(id), func(reader int) bool { return g.Nodes[reader].Role == prop.LateOutput })
+		})
 	})
 }
 
@@ -86,7 +88,7 @@ func (in *Inlet) ValueEncoder(from int) func(dst []byte, value AnyField) ([]byte
 	i := in.I
 	t := in.records.value.goType
 	format := in.value.format.Name()
-	if t.Kind() != reflect.Struct || !strings.HasPrefix(format, "json(") || !hasSourceValues(i, from, format) || decodesItself(t) {
+	if t.Kind() != reflect.Struct || !strings.HasPrefix(format, "json(") || !i.Paths.hasSourceValues(valuesOf{from, format}) || decodesItself(t) {
 		return in.value.append
 	}
 	copies := 0 // how many more values to copy before comparing again
@@ -115,15 +117,23 @@ func decodesItself(t reflect.Type) bool {
 	})
 }
 
-// hasSourceValues reports whether a node always emits the current source record's value unchanged, and whether the
-// source uses the given format.
-func hasSourceValues(i *Instance, node int, format string) bool {
-	n := i.Graph.Nodes[node]
-	if n.Role == prop.Source || n.Role == prop.Repartition {
-		topic := i.code[n.Origin].Topic
-		return topic.ValueFormat == format && !topic.input.Unpacks()
-	}
-	return n.KeepsValues && !slices.ContainsFunc(n.Inputs, func(input int) bool { return !hasSourceValues(i, input, format) })
+// valuesOf stands for a node's values in some format.
+type valuesOf struct {
+	node   int
+	format string
+}
+
+// hasSourceValues returns a function that reports whether a node always emits the current source record's value unchanged, and
+// whether the source uses the given format.
+func hasSourceValues(g *graph.Graph, code []Code) func(valuesOf) bool {
+	return walk.Memo(func(v valuesOf, areFromSource func(valuesOf) bool) bool {
+		n := g.Nodes[v.node]
+		if n.ReadsTopic() {
+			topic := code[n.Origin].Topic
+			return topic.ValueFormat == v.format && !topic.input.Unpacks()
+		}
+		return n.KeepsValues && !slices.ContainsFunc(n.Inputs, func(input int) bool { return !areFromSource(valuesOf{input, v.format}) })
+	})
 }
 
 var timeType = reflect.TypeFor[time.Time]()

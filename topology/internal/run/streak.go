@@ -35,7 +35,8 @@ func streakOf(ctx plan.Context, n *node, isSource bool) *streak {
 }
 
 // update ends the streak if a record has succeeded since the last call.
-func (s *streak) update(all nodes, id int) {
+func (s *streak) update(task nodes, id int) {
+	all := task.tally()
 	succeeded := all.sentBy(id)
 	if !s.byOutput {
 		succeeded = max(all.receivedBy(id)+s.entered, s.failed) - s.failed // timers and flushes can fail too, so avoid an underflow

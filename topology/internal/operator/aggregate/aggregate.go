@@ -146,13 +146,13 @@ func ForTask[K, V, A any](shared *Aggregation[K, V, A], i *run.Instance, n *grap
 }
 
 // stepAt returns the Step for the aggregation's node or its combiner's. Its results share no memory with a borrowed value, see
-// [graph.Graph.BorrowsValues].
+// [run.Paths.BorrowsValues].
 func (spec *Aggregation[K, V, A]) stepAt(i *run.Instance, n *graph.Node) Step[K, V, A] {
 	step := spec.Step
 	if spec.StepIn != nil {
 		step = spec.StepIn(i)
 	}
-	if !i.Graph.BorrowsValues(n.ID) || !stores.MayShare(reflect.TypeFor[V](), reflect.TypeFor[A]()) {
+	if !i.Paths.BorrowsValues(n) || !stores.MayShare(reflect.TypeFor[V](), reflect.TypeFor[A]()) {
 		return step
 	}
 	copyOf := stores.Copier(spec.Aggregate, true)

@@ -57,7 +57,7 @@ type streamJoiner[K, A, B, R any] struct {
 	// history decides which window applies to a record. hasNewTerms is set until it has been stored.
 	history     termsHistory
 	hasNewTerms bool
-	// borrowsValues is [graph.Graph.BorrowsValues]. If it is set, a waiting record is kept only in its encoded form.
+	// borrowsValues is [run.Paths.BorrowsValues]. If it is set, a waiting record is kept only in its encoded form.
 	borrowsValues bool
 
 	first  joinSide[K, A, B, A, B, R]
@@ -108,7 +108,7 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 	cells := stores.NewCellType[K, *joinRows[A, B]](spec.Key, joinRowsSerde[A, B]{spec.A, spec.B, i})
 	j := &streamJoiner[K, A, B, R]{
 		cache: stores.NewWindowCache(i, n, cells, spec.span()+spec.Bucket(), spec.Bucket()), spec: *spec, node: n,
-		borrowsValues: i.Graph.BorrowsValues(n.ID),
+		borrowsValues: i.Paths.BorrowsValues(n),
 		buckets:       buckets{bucket: spec.Bucket(), span: spec.span()}, next: run.Next[K, R](i, n), overflow: map[fullKey]int64{},
 		pendingDrops: map[int64]int{},
 		former:       i.FormerLag(n),

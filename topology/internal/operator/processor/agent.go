@@ -20,7 +20,7 @@ type agentRunner struct {
 func runAgent(c *Context, n *graph.Node, store string, start func() (plan.Agent, error)) *agentRunner {
 	a := &agentRunner{c: c, node: n.ID, store: store, start: start}
 	c.i.Register(a)
-	for _, source := range c.i.Graph.SourcesOf(n.ID) {
+	for _, source := range c.i.Paths.Sources.Before(n) {
 		c.i.BeforeRecords(source, a.approach)
 	}
 	return a

@@ -22,7 +22,7 @@ type Context struct {
 	outputs     []any
 	outputNodes []int // parallel to outputs
 	// borrowed lists the types of the input values, if those may share memory with state that changes in place. See
-	// [graph.Graph.BorrowsValues]. copiers keeps each store's [stores.Copier] for such values, because creating one is slow.
+	// [run.Paths.BorrowsValues]. copiers keeps each store's [stores.Copier] for such values, because creating one is slow.
 	borrowed []reflect.Type
 	copiers  map[Store]any
 	// now and headers are the timestamp and headers for forwarded records.
@@ -171,7 +171,7 @@ func start[C any](i *run.Instance, n *graph.Node, spec *Parts[C], input *run.Any
 
 // processorSink returns the sink for one input of a processor.
 func processorSink[C, K, V any](p *processing[C], in *run.Inlet, f func(*C, *run.Record[K, V]) error) run.Sink[K, V] {
-	if p.in.I.Graph.BorrowsValues(p.node.ID) {
+	if p.in.I.Paths.BorrowsValues(p.node) {
 		p.c.borrowed = append(p.c.borrowed, reflect.TypeFor[V]())
 	}
 	key := new(K) // copied, because f could modify r.Key

@@ -2,10 +2,8 @@ package tables
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
 	"github.com/leatlog/leat/topology/internal/run/stores"
@@ -14,7 +12,7 @@ import (
 // Table keeps the last value of each key.
 func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 	t := stores.NewKeyedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K]))
-	t.Cache.WriteOnly = !isLookedUp(i.Graph, n.ID)
+	t.Cache.WriteOnly = !n.LookedUp
 	early := i.EarlyLookups(n)
 	early.Watch()
 	in := run.NewInlet(i, n, run.Erase(spec))
@@ -51,24 +49,15 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 	})
 }
 
-// valueOwner returns a function that returns a record's value in a form that a table can keep. See [graph.Graph.BorrowsValues].
+// valueOwner returns a function that returns a record's value in a form that a table can keep. See [run.Paths.BorrowsValues].
 func valueOwner[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node, in *run.Inlet) func(*run.Record[K, V]) (V, error) {
-	copyOf := stores.Copier(spec.Value, i.Graph.BorrowsValues(n.ID))
+	copyOf := stores.Copier(spec.Value, i.Paths.BorrowsValues(n))
 	return func(r *run.Record[K, V]) (V, error) {
 		if in.NoValue(r) {
 			return r.Value, nil
 		}
 		return copyOf(r.Value)
 	}
-}
-
-// isLookedUp reports whether any operator looks up a table's rows, directly or through a table that is computed from it.
-//
-//go:noinline
-func isLookedUp(g *graph.Graph, table int) bool {
-	return slices.ContainsFunc(g.Nodes, func(n *graph.Node) bool {
-		return slices.Contains(n.Tables, table) && (n.Emits != prop.MappedRows || isLookedUp(g, n.ID))
-	})
 }
 
 // Versioned keeps the values of each key by event time.

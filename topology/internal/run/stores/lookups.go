@@ -2,7 +2,6 @@ package stores
 
 import (
 	"hash/crc32"
-	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
@@ -22,11 +21,7 @@ type lookups struct {
 }
 
 func newLookups(i *run.Instance, table *graph.Node) lookups {
-	var isJoined func(id int) bool
-	isJoined = func(id int) bool {
-		return slices.ContainsFunc(i.Graph.Nodes, func(n *graph.Node) bool { return slices.Contains(n.Tables, id) && (n.Enriches || isJoined(n.ID)) })
-	}
-	if !isJoined(table.ID) {
+	if !table.Joined {
 		return lookups{before: plan.NoTime}
 	}
 	return lookups{before: i.Ctx.StreamTime()}
