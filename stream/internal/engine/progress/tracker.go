@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 )
 
 // Limits specifies how long tasks wait for a quiet input.
@@ -276,17 +277,22 @@ func (t *Tracker) withheld(r *round, source plan.Source) (w plan.Watermark) {
 	if !source.Internal {
 		return w
 	}
-	own := t.written[source.FullName(t.app)]
-	w = own.Watermark
-	for next := slices.Clone(own.feeds); len(next) > 0; next = next[1:] {
-		topic := next[0].FullName(t.app)
-		if next[0].Internal {
-			w = w.Merge(r.withheld[topic]).Merge(t.written[topic].underWay())
-			next = append(next, t.written[topic].feeds...)
-		}
+	w = t.written[source.FullName(t.app)].Watermark
+	for _, topic := range walk.From(t.internalFeeds(source.FullName(t.app)), t.internalFeeds) {
+		w = w.Merge(r.withheld[topic]).Merge(t.written[topic].underWay())
 	}
 	w.Time = 0
 	return w
+}
+
+// internalFeeds returns the repartition topics from which the writers of a followed topic read.
+func (t *Tracker) internalFeeds(topic string) (topics []string) {
+	for _, feed := range t.written[topic].feeds {
+		if feed.Internal {
+			topics = append(topics, feed.FullName(t.app))
+		}
+	}
+	return topics
 }
 
 // idleness finds the partitions that are idle at one snapshot.
