@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/handler"
 	"github.com/leatlog/leat/broker/internal/log/replica"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 	"github.com/leatlog/leat/internal/kafka/properties"
 	"github.com/leatlog/leat/internal/sealed"
@@ -289,7 +290,7 @@ func with[V any](m map[string]V, key string, value V) map[string]V {
 // config.providers, values can refer to environment variables and other files (KIP-297). The returned error lists
 // every invalid setting with its line number.
 func (c *Config) SetFrom(file io.Reader) error {
-	data, err := io.ReadAll(file)
+	data, err := input.ReadAll(file, "the file", input.MaxSettingsBytes)
 	if err != nil {
 		return err
 	}

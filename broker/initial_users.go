@@ -4,13 +4,13 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/broker/internal/access/audit"
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/kafka/scram"
 	"github.com/leatlog/leat/internal/kafka/wire"
 )
@@ -55,7 +55,7 @@ func (b *Broker) createInitialUsers(ctx context.Context) error {
 
 // readUsers parses a file of name=password lines.
 func readUsers(file string) (map[string]string, error) {
-	text, err := os.ReadFile(file)
+	text, err := input.ReadFile(file, input.MaxSettingsBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
@@ -67,7 +67,7 @@ To create the file, run the program with --plan=export, or call admin.ComparePla
 
 // readPlan reads an exported plan from file. If app isn't empty, the plan must belong to that app.
 func readPlan(file, app string) (*manifest.Manifest, error) {
-	data, err := os.ReadFile(file)
+	data, err := input.ReadFile(file, input.MaxPlanBytes)
 	if err != nil {
 		return nil, fmt.Errorf("--file: %w", err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/sasl"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -92,7 +93,7 @@ func profileFile(name string) (string, error) {
 // Load reads a client.properties file. Settings unrelated to the connection are ignored, but an unsupported security
 // setting is an error.
 func Load(file string) (Connection, error) {
-	data, err := os.ReadFile(file)
+	data, err := input.ReadFile(file, input.MaxSettingsBytes)
 	if err != nil {
 		return Connection{}, err
 	}

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -60,7 +61,7 @@ func fromEnvironment(_, name string) (string, error) {
 }
 
 func fromFile(file, name string) (string, error) {
-	data, err := os.ReadFile(file)
+	data, err := input.ReadFile(file, input.MaxSettingsBytes)
 	if err != nil {
 		return "", err
 	}
@@ -73,6 +74,6 @@ func fromFile(file, name string) (string, error) {
 }
 
 func fromDirectory(dir, name string) (string, error) {
-	data, err := os.ReadFile(filepath.Join(dir, filepath.Base(name)))
+	data, err := input.ReadFile(filepath.Join(dir, filepath.Base(name)), input.MaxSettingsBytes)
 	return string(data), err
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/security/redact"
 )
 
@@ -105,7 +105,7 @@ func withToken(s, jaas *settings) (sasl.Mechanism, error) {
 		}
 	}
 	token := func() (string, error) {
-		text, err := os.ReadFile(endpoint.Path)
+		text, err := input.ReadFile(endpoint.Path, input.MaxSettingsBytes)
 		return strings.TrimSpace(string(text)), err
 	}
 	if endpoint.Scheme != "file" {

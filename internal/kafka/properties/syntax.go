@@ -63,24 +63,25 @@ func parseEntries(data []byte) (entries []Entry, err error) {
 		}
 		text = string(runes)
 	}
+	var mistakes []error
 	for number, line := range logicalLines(text) {
 		key := keyAndSeparator.FindStringSubmatch(line)
 		name, errName := unescape(key[1])
 		value, errValue := unescape(line[len(key[0]):])
 		if invalid := cmp.Or(errName, errValue); invalid != nil {
-			err = errors.Join(err, fmt.Errorf("line %d: %s: %w", number, key[1], invalid))
+			mistakes = append(mistakes, fmt.Errorf("line %d: %s: %w", number, key[1], invalid))
 			continue
 		}
 		entries = append(entries, Entry{number, name, value})
 	}
-	return entries, err
+	return entries, errors.Join(mistakes...)
 }
 
 // logicalLines joins continuation lines and skips comments. It yields each logical line with its starting line number.
 func logicalLines(text string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
-		line := ""
+		var line []byte
 		first := 0
 		continued := false
 		for n, natural := range strings.Split(text+"\n", "\n") {
@@ -92,17 +93,17 @@ func logicalLines(text string) iter.Seq2[int, string] {
 			if !continued {
 				first = n + 1
 			}
-			line += natural
+			line = append(line, natural...)
 			if (len(natural)-len(strings.TrimRight(natural, `\`)))%2 == 1 {
 				line = line[:len(line)-1]
-				continued = line != ""
+				continued = len(line) > 0
 				continue
 			}
 			continued = false
-			if !yield(first, line) {
+			if !yield(first, string(line)) {
 				return
 			}
-			line = ""
+			line = line[:0]
 		}
 	}
 }

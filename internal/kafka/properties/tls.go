@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/youmark/pkcs8"
 	"software.sslmate.com/src/go-pkcs12"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/kafka/metadata"
 )
 
@@ -150,7 +150,7 @@ func store(s *settings, prefix, inline string) ([]byte, error) {
 	case file == "":
 		return nil, nil
 	}
-	data, err := os.ReadFile(file)
+	data, err := input.ReadFile(file, input.MaxSettingsBytes)
 	if err != nil {
 		return nil, fmt.Errorf("%s.location: %w", prefix, err)
 	}

@@ -170,6 +170,9 @@ func Ask[T any](c *Client, request func(*sr.Client) (T, error)) (result T, err e
 	if result, err = request(c.api); err == nil && isEmpty(result) {
 		err = errors.New("its answer has no schema: check that schema.registry.url is the address of a registry")
 	}
+	if _, isTooLarge := errors.AsType[*http.MaxBytesError](err); isTooLarge {
+		err = fmt.Errorf("its answer is larger than the limit of %d MiB: %w", maxResponse>>20, err)
+	}
 	if err = redact.Error(classify(err)); errors.Is(err, plan.ErrTemporary) {
 		c.down.Store(&err)
 	} else {

@@ -3,11 +3,12 @@ package certs
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 
 	"github.com/rs/zerolog"
+
+	"github.com/leatlog/leat/internal/input"
 )
 
 // Watched is a value that is parsed from small files, and parsed again when they change. It is safe for concurrent
@@ -55,7 +56,7 @@ func (w *Watched[T]) Get() T {
 func (w *Watched[T]) read() (changed bool, err error) {
 	contents := make([][]byte, len(w.names))
 	for i, name := range w.names {
-		contents[i], err = os.ReadFile(name)
+		contents[i], err = input.ReadFile(name, input.MaxSettingsBytes)
 		if err != nil {
 			return false, err
 		}

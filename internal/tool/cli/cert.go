@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/security/certs"
 	"github.com/leatlog/leat/internal/security/printable"
 )
@@ -162,7 +163,7 @@ stays valid until it expires.`,
 func (d *certDir) validity() time.Duration { return time.Duration(d.days) * 24 * time.Hour }
 
 func (d *certDir) authority() (*certs.Authority, error) {
-	data, err := os.ReadFile(filepath.Join(d.path, authorityFile))
+	data, err := input.ReadFile(filepath.Join(d.path, authorityFile), input.MaxSettingsBytes)
 	if err != nil {
 		return nil, fmt.Errorf("%w: set --dir to the directory that `leat cert init` created", err)
 	}
@@ -170,7 +171,7 @@ func (d *certDir) authority() (*certs.Authority, error) {
 }
 
 func (d *certDir) renew(ca *certs.Authority, file string) error {
-	keyStore, err := os.ReadFile(file)
+	keyStore, err := input.ReadFile(file, input.MaxSettingsBytes)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+
+	"github.com/leatlog/leat/internal/input"
 )
 
 //go:embed templates static
@@ -91,7 +93,10 @@ func (c *Console) respond(w http.ResponseWriter, r *http.Request, status int, na
 }
 
 func writeJSON(w http.ResponseWriter, status int, data any) error {
-	text, err := json.MarshalIndent(data, "", "  ")
+	text, err := json.Marshal(data)
+	if err == nil {
+		text, err = input.Indent(text)
+	}
 	if err == nil {
 		writeAll(w, status, "application/json", append(text, '\n'))
 	}

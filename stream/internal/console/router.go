@@ -134,6 +134,9 @@ func (r *request) readForm(w http.ResponseWriter) error {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(transferTimeout)) // not all writers have deadlines
 	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 	if err := cmp.Or(r.ParseForm(), r.ParseMultipartForm(maxFormBytes)); err != nil && !errors.Is(err, http.ErrNotMultipart) {
+		if _, isTooLarge := errors.AsType[*http.MaxBytesError](err); isTooLarge {
+			return invalid("the form is larger than the limit of %d MiB: make it smaller", maxFormBytes>>20)
+		}
 		return invalid("invalid form: %v", err)
 	}
 	if !hmac.Equal([]byte(r.PostFormValue("token")), []byte(r.console.token(r.User))) {

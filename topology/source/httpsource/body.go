@@ -12,6 +12,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/plan"
 )
 
@@ -46,6 +47,8 @@ func (s *Source[K, V]) decode(r *http.Request, body []byte) (_ *request[V], err 
 		}
 		decoded.key = key
 		decoded.values = listedValues(list)
+	} else if err := input.CheckDepth(body, "the body", input.MaxDepth); err != nil {
+		return nil, err
 	}
 	check := *s.check.Load()
 	err = decoded.values(func(v V) error {

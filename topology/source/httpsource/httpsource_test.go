@@ -89,6 +89,7 @@ func TestRequests(t *testing.T) {
 		"[{}":                        "400 line 1",
 		"":                           "400 the body is empty",
 		strings.Repeat("{}", 50_001): "413 ",
+		strings.Repeat("[", 257):     "400 the body is nested deeper than the limit of 256 levels",
 	} {
 		expect(t, s, want, body)
 	}

@@ -6,11 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,6 +16,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/security/redact"
 )
 
@@ -128,7 +127,7 @@ func verifiesSignatures(key *jose.JSONWebKey) bool {
 
 func (s *KeySet) read(ctx context.Context) ([]byte, error) {
 	if s.source.Scheme == "file" {
-		return os.ReadFile(cmp.Or(s.source.Path, s.source.Opaque))
+		return input.ReadFile(cmp.Or(s.source.Path, s.source.Opaque), input.MaxSettingsBytes)
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.source.String(), nil)
 	if err != nil {
@@ -149,5 +148,5 @@ func (s *KeySet) read(ctx context.Context) ([]byte, error) {
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s responded with status %d", s.source, response.StatusCode)
 	}
-	return io.ReadAll(io.LimitReader(response.Body, keySetBytes))
+	return input.ReadAll(response.Body, "the key set", keySetBytes)
 }

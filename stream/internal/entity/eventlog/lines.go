@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -59,6 +60,9 @@ func (im *importing) eachLine(ctx context.Context, file io.ReadSeeker, eachNote 
 			return fmt.Errorf("line %d: %w", number, err)
 		}
 		im.lines = append(im.lines, ref)
+	}
+	if errors.Is(s.Err(), bufio.ErrTooLong) {
+		return fmt.Errorf("line %d is longer than the limit of %d MiB: put each event on its own line", number, MaxLineBytes>>20)
 	}
 	if s.Err() != nil {
 		return fmt.Errorf("line %d: %w", number, s.Err())
