@@ -3,7 +3,6 @@ package metrics
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/topology/rollup"
@@ -38,10 +37,15 @@ func newClasses(rules []rollup.Rule, pass PassThrough) (*classes, error) {
 	if pass.Writer == nil && (pass.Unselected || len(pass.Rules) > 0) {
 		return nil, errors.New("metrics: Pass selects series, but has no Writer: give it one")
 	}
+	passes := map[string]bool{} // by rule
+	for _, r := range rules {
+		passes[r.Name] = false
+	}
 	for _, name := range pass.Rules {
-		if !slices.ContainsFunc(rules, func(r rollup.Rule) bool { return r.Name == name }) {
+		if _, isRule := passes[name]; !isRule {
 			return nil, fmt.Errorf("metrics: Pass.Rules has %q, which is not a rule: use the names in Config.Rollup", name)
 		}
+		passes[name] = true
 	}
 	c := &classes{}
 	c.passes[noRule] = pass.Unselected
@@ -52,7 +56,7 @@ func newClasses(rules []rollup.Rule, pass PassThrough) (*classes, error) {
 		if err != nil {
 			return nil, fmt.Errorf("metrics: rule %s: %w", r.Name, err)
 		}
-		c.rules = append(c.rules, classRule{selector, slices.Contains(pass.Rules, r.Name)})
+		c.rules = append(c.rules, classRule{selector, passes[r.Name]})
 	}
 	return c, nil
 }

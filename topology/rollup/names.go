@@ -45,16 +45,28 @@ func (r *Rule) resultsOf(every time.Duration) (results []result) {
 	for _, o := range r.Outputs {
 		results = append(results, result{output: o, every: every, name: name(string(o))})
 	}
+	ofQuantiles := name(quantileLabel)
 	for _, q := range r.Quantiles {
-		results = append(results, result{quantile: q, every: every, name: name(quantileLabel)})
+		results = append(results, result{quantile: q, every: every, name: ofQuantiles})
 	}
 	return results
 }
 
+// maxResultNameBytes limits the metric name of a result. A template can repeat a long metric name many times, and a rule has
+// such a name for each of its results.
+const maxResultNameBytes = 4096
+
+// hasOverlongNames reports whether the results' names would exceed maxResultNameBytes, without computing them.
+func (r *Rule) hasOverlongNames(selector metric.Selector) bool {
+	template := cmp.Or(r.As, defaultName)
+	filled := strings.Count(template, metricPlaceholder)*len(selector.Name()) + strings.Count(template, "{rule}")*len(r.Name)
+	return len(template)+filled > maxResultNameBytes
+}
+
 // nameOf returns a result's metric name. If the name depends on the input, it still contains metricPlaceholder.
 func (r *rule) nameOf(result result) string {
-	if name := r.selector.Name(); name != "" && len(r.inputs) == 0 {
-		return strings.ReplaceAll(result.name, metricPlaceholder, name)
+	if r.metric != "" && len(r.inputs) == 0 {
+		return strings.ReplaceAll(result.name, metricPlaceholder, r.metric)
 	}
 	return result.name
 }
@@ -71,7 +83,7 @@ func (r *rule) labelsOf(result *result, group metric.Labels) metric.Labels {
 }
 
 // checkNames complains if two results would be the same series.
-func (r *rule) checkNames(earlier []*rule, complain func(field, format string, arguments ...any)) {
+func (r *rule) checkNames(earlier seriesOwners, complain func(field, format string, arguments ...any)) {
 	has := func(placeholder string) bool { return strings.Contains(cmp.Or(r.As, defaultName), placeholder) }
 	switch rest := strings.ReplaceAll(r.results[0][0].name, metricPlaceholder, ""); {
 	case strings.ContainsAny(rest, "{}"):
@@ -80,39 +92,62 @@ func (r *rule) checkNames(earlier []*rule, complain func(field, format string, a
 		complain("As", "all outputs would have the same name: add {output} to it, or write a rule for each output")
 	case len(r.Every) > 1 && !has("{interval}"):
 		complain("As", "the results of all intervals would have the same name: add {interval} to it, or write a rule for each interval")
-	case r.selector.Name() == "" && !has(metricPlaceholder):
+	case r.metric == "" && !has(metricPlaceholder):
 		complain("As", "the rule can select several metrics, whose results would have the same name: add {metric} to it")
 	}
 	if slices.ContainsFunc(r.renaming, func(s relabelStep) bool { return s.Action == "labeldrop" || s.Action == "labelkeep" }) {
 		complain("RelabelResults", "results that lose a label would be the same series, and not be added up: remove the label with by or without")
 	}
-	for _, other := range earlier {
-		if name := r.sharedName(other); name != "" {
-			complain("As", "rule %s has results with the name %s and the same labels: give them another name, or add a label by relabeling", other.Name, name)
+	reported := map[*rule]bool{}
+	outline := earlier.numberOf(r.outline())
+	var claims []resultSeries
+	for _, mine := range slices.Concat(r.results...) {
+		series := resultSeries{outline: outline, name: r.nameOf(mine), isQuantile: mine.output == "", quantile: mine.quantile}
+		if strings.Contains(series.name, metricPlaceholder) {
+			series.metric = r.metric
 		}
+		switch other := earlier.owners[series]; {
+		case other == nil:
+			claims = append(claims, series)
+		case !reported[other]:
+			reported[other] = true
+			complain("As", "rule %s has results with the name %s and the same labels: give them another name, or add a label by relabeling", other.Name, series.name)
+		}
+	}
+	for _, series := range claims {
+		earlier.owners[series] = r
 	}
 }
 
-// sharedName returns the name of a series that both rules would certainly produce, or "".
-func (r *rule) sharedName(other *rule) string {
-	outline := func(r *rule) string {
-		kept := r.selector.On(func(name string) bool { return r.keeps(name) && (name != metric.NameLabel || r.selector.Name() == "") })
-		return fmt.Sprint(kept, r.inputs, r.renaming, r.By == nil, slices.Sorted(slices.Values(r.By)), slices.Sorted(slices.Values(r.Without)))
+// seriesOwners has the first rule that produces each result.
+type seriesOwners struct {
+	owners map[resultSeries]*rule
+	// outlines numbers the results of [rule.outline], which can be long.
+	outlines map[string]int
+}
+
+// resultSeries is equal for two results that are certainly the same series.
+type resultSeries struct {
+	outline int
+	// metric is the selected metric, if name still has a placeholder for it.
+	name, metric string
+	isQuantile   bool
+	quantile     float64
+}
+
+func newSeriesOwners() seriesOwners { return seriesOwners{map[resultSeries]*rule{}, map[string]int{}} }
+
+func (s seriesOwners) numberOf(outline string) int {
+	if _, isKnown := s.outlines[outline]; !isKnown {
+		s.outlines[outline] = len(s.outlines)
 	}
-	if outline(r) != outline(other) {
-		return ""
-	}
-	for _, mine := range slices.Concat(r.results...) {
-		for _, theirs := range slices.Concat(other.results...) {
-			sameResult := r.nameOf(mine) == other.nameOf(theirs) && (mine.output == "") == (theirs.output == "") &&
-				mine.quantile == theirs.quantile
-			if sameResult &&
-				(r.selector.Name() == other.selector.Name() || !strings.Contains(r.nameOf(mine), metricPlaceholder)) {
-				return r.nameOf(mine)
-			}
-		}
-	}
-	return ""
+	return s.outlines[outline]
+}
+
+// outline describes everything that determines the labels of a rule's results, apart from their names.
+func (r *rule) outline() string {
+	kept := r.selector.On(func(name string) bool { return r.keeps(name) && (name != metric.NameLabel || r.metric == "") })
+	return fmt.Sprint(kept, r.inputs, r.renaming, r.By == nil, r.sortedBy, r.sortedWithout)
 }
 
 // rival returns another rule that produces the same series as r for a group and takes precedence, or nil. Such

@@ -33,13 +33,15 @@ func NewTopic(name string, opts ...topology.TopicOption) topology.Topic[string, 
 func Aggregate(samples *topology.Stream[string, Batch], name string, config Config) *topology.Stream[string, Sample] {
 	var rules []*rule
 	var planned []rollupinfo.Rule
-	for i, r := range config.Rules {
-		rules = append(rules, newRule(r))
-		planned = append(planned, rules[i].planned())
-	}
 	var mistakes []error
 	for _, m := range config.mistakes() {
 		mistakes = append(mistakes, m)
+	}
+	if len(mistakes) == 0 { // otherwise the rules may exceed a limit, and Build will fail anyway
+		for i, r := range config.Rules {
+			rules = append(rules, newRule(r))
+			planned = append(planned, rules[i].planned())
+		}
 	}
 	configured := settings{rules, config.limits()}
 	const format = "rollup-3"

@@ -146,19 +146,20 @@ func (c Config) mistakes() (mistakes rollupinfo.Mistakes) {
 	if l := c.limits(); len(mistakes) == 0 && l.MaxDelay < l.Grace {
 		add(-1, "MaxDelay", "the maximum delay is shorter than the grace, and would cut it short: raise it, or lower the grace")
 	}
-	var valid []*rule
+	named := map[string]bool{}
+	series := newSeriesOwners()
 	for i, r := range c.Rules {
 		complain := func(field, format string, arguments ...any) {
 			add(i, field, fmt.Sprintf(format, arguments...))
 		}
-		if r.Name != "" && slices.ContainsFunc(c.Rules[:i], func(earlier Rule) bool { return earlier.Name == r.Name }) {
+		if r.Name != "" && named[r.Name] {
 			complain("Name", "an earlier rule is called %q too: give each its own name", r.Name)
 		}
+		named[r.Name] = true
 		before := len(mistakes)
 		r.check(complain)
 		if len(mistakes) == before {
-			valid = append(valid, newRule(r))
-			valid[len(valid)-1].checkNames(valid[:len(valid)-1], complain)
+			newRule(r).checkNames(series, complain)
 		}
 	}
 	return mistakes
@@ -175,8 +176,12 @@ func (r *Rule) check(complain func(field, format string, arguments ...any)) {
 	} else if !validName.MatchString(r.Name) {
 		complain("Name", "%q cannot begin the name of a metric: give the rule a name of letters, digits and underscores, such as by_job", r.Name)
 	}
-	if _, err := metric.ParseSelector(r.Match); err != nil {
+	selector, err := metric.ParseSelector(r.Match)
+	if err != nil {
 		complain("Match", "%v", err)
+	}
+	if r.hasOverlongNames(selector) {
+		complain("As", "the names of the results would be longer than the limit of %d bytes: shorten them", maxResultNameBytes)
 	}
 	if _, err := newRelabeler(r.RelabelInput); err != nil {
 		complain("RelabelInput", "%v", err)
@@ -205,17 +210,21 @@ func (r *Rule) check(complain func(field, format string, arguments ...any)) {
 	if len(r.Outputs)+len(r.Quantiles) == 0 {
 		complain("Outputs", "the rule computes nothing: give it quantiles, or outputs from %v", allOutputs)
 	}
-	for i, o := range r.Outputs {
+	outputs := map[Output]bool{}
+	for _, o := range r.Outputs {
 		if !slices.Contains(allOutputs, o) {
 			complain("Outputs", "unknown output %q: use one of %v", o, allOutputs)
-		} else if slices.Index(r.Outputs, o) < i {
+		} else if outputs[o] {
 			complain("Outputs", "the output %s is listed twice: remove one", o)
 		}
+		outputs[o] = true
 	}
-	for i, q := range r.Quantiles {
-		if !(q >= 0 && q <= 1) || slices.Index(r.Quantiles, q) < i {
+	quantiles := map[float64]bool{}
+	for _, q := range r.Quantiles {
+		if !(q >= 0 && q <= 1) || quantiles[q] {
 			complain("Quantiles", "the quantile %v is out of range or is listed twice: use distinct numbers from 0 to 1, such as 0.99", q)
 		}
+		quantiles[q] = true
 	}
 }
 
@@ -237,6 +246,9 @@ type rule struct {
 	version          uint64
 	selector         metric.Selector
 	inputs, renaming relabeler
+	// metric is the name of the only metric that the rule can select, or "".
+	metric                  string
+	sortedBy, sortedWithout []string
 	// every is Rule.Every in milliseconds.
 	every []int64
 	// results lists the possible results for each window length.
@@ -259,8 +271,10 @@ func newRule(r Rule) *rule {
 		c.every = append(c.every, d.Milliseconds())
 		c.results = append(c.results, r.resultsOf(d))
 	}
-	sorted := func(names []string) []string { return slices.Sorted(slices.Values(names)) }
-	c.version = xxhash.Sum64(fmt.Appendf(nil, "%q %q %t %q %q", c.selector, c.inputs, r.By == nil, sorted(r.By), sorted(r.Without)))
+	c.metric = c.selector.Name()
+	c.sortedBy = slices.Sorted(slices.Values(r.By))
+	c.sortedWithout = slices.Sorted(slices.Values(r.Without))
+	c.version = xxhash.Sum64(fmt.Appendf(nil, "%q %q %t %q %q", c.selector, c.inputs, r.By == nil, c.sortedBy, c.sortedWithout))
 	return c
 }
 
@@ -282,9 +296,14 @@ func (r *rule) keeps(name string) bool {
 	case name == metric.NameLabel || name == metric.TenantLabel:
 		return true
 	case r.By == nil:
-		return !slices.Contains(r.Without, name)
+		return !isIn(r.sortedWithout, name)
 	}
-	return name == bucketLabel || slices.Contains(r.By, name)
+	return name == bucketLabel || isIn(r.sortedBy, name)
+}
+
+func isIn(sorted []string, name string) bool {
+	_, found := slices.BinarySearch(sorted, name)
+	return found
 }
 
 // input returns a series' labels after RelabelInput, or "" if the rule doesn't select the series.

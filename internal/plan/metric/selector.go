@@ -24,7 +24,7 @@ var (
 	selectorSyntax = regexp.MustCompile(`(?s)^\s*([a-zA-Z_:][a-zA-Z0-9_:]*)?\s*(?:\{(.*)\})?\s*$`)
 	matcherSyntax  = regexp.MustCompile(`^([a-zA-Z_][a-zA-Z0-9_]*|` + quotedText + `)\s*(=~|!~|!=|=)\s*(` + quotedText + `)\s*(?:,\s*|$)`)
 	// quotedName matches PromQL's syntax for metric names with special characters, as in {"http.requests", job="api"}.
-	quotedName = regexp.MustCompile(`^(?:` + quotedText + `)\s*(?:,|$)`)
+	quotedName = regexp.MustCompile(`^(` + quotedText + `)\s*(?:,\s*|$)`)
 )
 
 // ParseSelector parses a PromQL series selector.
@@ -38,10 +38,10 @@ func ParseSelector(text string) (s Selector, err error) {
 		s = Selector{{name: NameLabel, operator: "=", value: parts[1]}}
 	}
 	for rest := strings.TrimSpace(parts[2]); rest != ""; {
-		if quotedName.MatchString(rest) {
-			rest = NameLabel + "=" + rest
-		}
 		found := matcherSyntax.FindStringSubmatch(rest)
+		if name := quotedName.FindStringSubmatch(rest); name != nil {
+			found = []string{name[0], NameLabel, "=", name[1]}
+		}
 		if found == nil {
 			return nil, fmt.Errorf("expected a label, one of = != =~ !~ and a value in quotes, but found %q: write it like %s", rest, example)
 		}

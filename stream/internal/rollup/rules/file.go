@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/stream/metrics"
@@ -45,7 +45,7 @@ type File struct {
 // Load reads and validates a rules file. The error lists every mistake, one per line. getenv supplies the values for
 // ${NAME} references.
 func Load(path string, getenv func(string) string) (*File, error) {
-	text, err := os.ReadFile(path)
+	text, err := input.ReadFile(path, input.MaxRulesBytes)
 	if err != nil {
 		return nil, fmt.Errorf("read the rules: %w", err)
 	}
@@ -238,9 +238,9 @@ func (r *reader) err(path string) error {
 		return nil
 	}
 	slices.SortStableFunc(r.mistakes, func(a, b mistake) int { return a.line - b.line })
-	report := "the rules have mistakes:"
+	report := []byte("the rules have mistakes:")
 	for _, m := range r.mistakes {
-		report += fmt.Sprintf("\n%s:%d: %s", path, m.line, m.message)
+		report = fmt.Appendf(report, "\n%s:%d: %s", path, m.line, m.message)
 	}
-	return errors.New(report)
+	return errors.New(string(report))
 }

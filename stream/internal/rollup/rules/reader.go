@@ -16,6 +16,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/leatlog/leat/internal/input"
 )
 
 type node = *yaml.Node
@@ -26,6 +28,8 @@ type reader struct {
 	mistakes []mistake
 	// failed marks the nodes that contain a mistake.
 	failed map[node]bool
+	// sinkNames holds the names of the sinks for the servers so far.
+	sinkNames map[string]bool
 }
 
 type mistake struct {
@@ -41,17 +45,42 @@ func (r *reader) complain(n node, format string, arguments ...any) {
 // document parses text, which must contain exactly one YAML document, and returns its root node.
 func (r *reader) document(text []byte) (node, error) {
 	r.failed = map[node]bool{}
+	r.sinkNames = map[string]bool{}
 	var document yaml.Node
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	switch err := d.Decode(&document); {
 	case errors.Is(err, io.EOF):
 		return nil, errors.New("the file is empty: `leat rollup --help` shows an example")
+	case err != nil && strings.Contains(err.Error(), "exceeded max depth"): // the parser has its own, higher limit
+		return nil, input.TooDeep("the file", input.MaxDepth)
 	case err != nil:
 		return nil, fmt.Errorf("%w: check the indentation, and put a selector that begins with { in single quotes", err)
 	case !errors.Is(d.Decode(new(yaml.Node)), io.EOF):
 		return nil, errors.New("the file has a second document after ---: put all rules into one list")
 	}
-	return document.Content[0], nil
+	root := document.Content[0]
+	_, err := roomAfter(root, input.MaxRulesBytes, 0)
+	return root, err
+}
+
+// roomAfter subtracts the size of a node from room, as if its aliases were written out. It returns an error as soon as
+// a limit is exceeded. Three lists of 1,000 aliases, each for the previous list, would otherwise stand for a billion values.
+func roomAfter(n node, room, depth int) (int, error) {
+	room -= 1 + len(resolved(n).Value)
+	switch {
+	case room < 0:
+		return 0, fmt.Errorf("with its aliases written out, the file is larger than the limit of %d MiB: make it smaller", input.MaxRulesBytes>>20)
+	case depth > input.MaxDepth: // an alias inside its own anchor also ends here
+		return 0, input.TooDeep(fmt.Sprintf("the value in line %d", n.Line), input.MaxDepth)
+	}
+	for _, inner := range resolved(n).Content {
+		var err error
+		room, err = roomAfter(inner, room, depth+1)
+		if err != nil {
+			return 0, err
+		}
+	}
+	return room, nil
 }
 
 func resolved(n node) node {

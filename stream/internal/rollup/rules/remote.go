@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"net/http"
 	"reflect"
-	"slices"
 	"strings"
 
 	"github.com/prometheus/common/config"
@@ -70,9 +69,7 @@ func (f *File) readRemote(r *reader, n node) {
 		r.complain(cmp.Or(s.values["url"], n), "%v", err)
 	case logins > 1:
 		r.complain(n, "the server has several authentication methods: keep only one of token, basic_auth, authorization, oauth2 and the Authorization header")
-	case slices.ContainsFunc(f.remotes, func(other remote) bool {
-		return other.name == to.name || other.passName() == to.name || other.name == to.passName()
-	}):
+	case r.sinkNames[to.name], r.sinkNames[to.passName()]:
 		r.complain(n, "an earlier server is also called %q: give each server a unique name, which identifies its queue of unsent results", to.name)
 	default:
 		if err := to.connect(client); err != nil {
@@ -80,6 +77,8 @@ func (f *File) readRemote(r *reader, n node) {
 		}
 	}
 	f.remotes = append(f.remotes, to)
+	r.sinkNames[to.name] = true
+	r.sinkNames[to.passName()] = true
 }
 
 // connect creates the server's HTTP client. The client reloads password and certificate files when they change.
