@@ -47,7 +47,9 @@ func Compare(original, duplicate any) *Difference {
 
 // comparison walks through two values in step. After a mismatch, path and kind describe the mismatch.
 type comparison struct {
-	path    path
+	path path
+	// places has the place at the end of each step of path, as far as a region has needed one.
+	places  []*place
 	kind    Kind
 	visited map[pair]bool
 	regions []region
@@ -81,7 +83,34 @@ func (s span) offsetOf(other span) (offset uintptr, inside bool) {
 // region is the memory at one path in both values.
 type region struct {
 	original, duplicate span
-	path                path
+	place               *place
+}
+
+// place is the end of a path. Places share their parents, because a copy of the path in each region would take quadratic memory.
+// nil is the top level.
+type place struct {
+	parent *place
+	step   step
+}
+
+func (p *place) path() (steps path) {
+	for ; p != nil; p = p.parent {
+		steps = append(steps, p.step)
+	}
+	slices.Reverse(steps)
+	return steps
+}
+
+// here returns the place at the end of the current path.
+func (c *comparison) here() (last *place) {
+	if len(c.places) > 0 {
+		last = c.places[len(c.places)-1]
+	}
+	for _, s := range c.path[len(c.places):] {
+		last = &place{last, s}
+		c.places = append(c.places, last)
+	}
+	return last
 }
 
 // path leads from a value to one of its parts.
@@ -145,6 +174,7 @@ func (c *comparison) equalAt(s step, a, b reflect.Value) bool {
 		return false
 	}
 	c.path = c.path[:len(c.path)-1]
+	c.places = c.places[:min(len(c.places), len(c.path))]
 	return true
 }
 
@@ -208,7 +238,7 @@ func (c *comparison) visit(both pair, original, duplicate span) {
 	// All decoded empty slices have the same address without sharing any memory, so each must get its own region.
 	c.visited[both] = !duplicate.isEmpty()
 	if !original.isEmpty() {
-		c.regions = append(c.regions, region{original, duplicate, slices.Clone(c.path)})
+		c.regions = append(c.regions, region{original, duplicate, c.here()})
 	}
 }
 
@@ -224,7 +254,7 @@ func (c *comparison) compareSharing() *Difference {
 		duplicateOffset, duplicateIsShared := furthest.duplicate.offsetOf(r.duplicate)
 		staysShared := duplicateIsShared && duplicateOffset == offset
 		if isShared && !staysShared {
-			return &Difference{Field: r.path.String(), Kind: Sharing}
+			return &Difference{Field: r.place.path().String(), Kind: Sharing}
 		}
 		if r.original.end > furthest.original.end {
 			furthest = r
