@@ -86,7 +86,10 @@ func (h *handling) awaitSteps(effects []effect) error {
 			continue
 		}
 		row.Steps = steps
-		if err := cmp.Or(h.put(timeoutKey(h.key, e.message.Name), row), h.requestTicks(h.key, row)); err != nil {
+		if err := h.put(timeoutKey(h.key, e.message.Name), row); err != nil {
+			return err
+		}
+		if err := h.requestTicks(h.key, row); err != nil {
 			return err
 		}
 	}
@@ -169,15 +172,23 @@ func (a *agent) tickForSlowCalls() error {
 			continue
 		}
 		x.ticked = true
-		call, err := a.get(callKey(x.key, x.ID()))
-		if err == nil && call != nil {
-			err = cmp.Or(a.sendCallTicks(x.key, call), a.put(callKey(x.key, x.ID()), call))
-		}
-		if err != nil {
+		if err := a.tickForCall(x.key, x.ID()); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// tickForCall sends the ticks that are stored with a call, unless the call has ended.
+func (a *agent) tickForCall(key, id string) error {
+	call, err := a.get(callKey(key, id))
+	if err != nil || call == nil {
+		return err
+	}
+	if err := a.sendCallTicks(key, call); err != nil {
+		return err
+	}
+	return a.put(callKey(key, id), call)
 }
 
 // takeTick handles a tick read from the commands topic. appended is the tick's append time.
