@@ -164,6 +164,9 @@ func (c *callType) invoke(ctx context.Context, r Request[any]) (_ *reply, err er
 	if len(encoded) > maxDecisionBytes {
 		err = fmt.Errorf("it has %d bytes: use at most %d", len(encoded), maxDecisionBytes)
 	}
+	if err == nil {
+		err = checkStorable("it", encoded)
+	}
 	if _, decodeErr := c.value.decode(encoded); cmp.Or(err, decodeErr) != nil {
 		return &reply{Error: refuse(codeUnknown, "the call has succeeded, but its result cannot be stored: %s", cmp.Or(err, decodeErr))}, nil
 	}

@@ -79,7 +79,7 @@ type Reply struct {
 }
 
 // Send sends a command to a key, and returns once the resulting events are committed. The key must be at most 512
-// bytes of UTF-8, without control characters. The command's JSON encoding is limited to 256 KiB.
+// bytes of UTF-8, without control characters. The command's JSON encoding is limited to 256 KiB and 256 levels.
 //
 // During a deploy, the process that owns the key may not understand the command yet. Send then retries with the same
 // ID until ctx is done.

@@ -18,7 +18,7 @@ import (
 // valid only until the handler returns.
 //
 // Misuse, such as recording an unregistered event type, makes the command fail with [ErrFailed]. The command also
-// fails if its effects exceed 512 KiB of JSON.
+// fails if its effects exceed 512 KiB of JSON, or if one of them is nested too deeply to be stored.
 type Decision struct {
 	// Key is the entity key being handled. Version is the number of events that the key had before this decision.
 	Key     string
@@ -95,7 +95,7 @@ func (d *Decision) Record(events ...any) error {
 		e.Metadata = d.metadata
 		e.Replaces = d.def.predecessorsOf(t.name)
 		encoded, encodeErr := json.Marshal((*eventFields)(&e))
-		d.add(effect{value: e, encoded: encoded}, cmp.Or(err, encodeErr))
+		d.add(effect{value: e, encoded: encoded}, cmp.Or(err, checkStorable("the event", raw), encodeErr))
 	}
 	return d.mistake
 }
@@ -103,7 +103,7 @@ func (d *Decision) Record(events ...any) error {
 // Send sends a command to a key of the entity that was registered for the command's type with [Entity.Outcome] or
 // [Entity.Sends]. Commands for the same key arrive in order.
 //
-// If the key is invalid or the command is too large, the decision still succeeds, and the command's outcome is
+// If the key is invalid or the command is too large or too deeply nested, the decision still succeeds, and the command's outcome is
 // [ErrInvalid]. This keeps bad user input from blocking a saga.
 func (d *Decision) Send(key string, command any) {
 	target := d.def.targets[reflect.TypeOf(command)]
@@ -115,12 +115,15 @@ func (d *Decision) Send(key string, command any) {
 	m.Entity = d.def.name
 	m.Key = d.Key
 	to := entityinfo.Step{Entity: target.name, Key: key}
-	if invalid := m.check(key); invalid != nil { // the command can't be delivered, so send the saga an ErrInvalid outcome instead
+	if invalid := m.checkNew(key); invalid != nil { // the command can't be delivered, so send the saga an ErrInvalid outcome instead
 		to = entityinfo.Step{Entity: d.def.name, Key: d.Key}
 		m.Kind = kindOutcome
 		m.Entity = target.name
 		m.Key = shorten(key)
 		m.Outcome = &reply{Error: refuse(codeInvalid, "%s", invalid)}
+		if checkStorable("the command", m.Data) != nil {
+			m.Data = nil
+		}
 	}
 	d.add(effect{value: Sent{key, command}, message: m, to: to}, err)
 }
@@ -169,6 +172,9 @@ func (d *Decision) add(e effect, err error) {
 	d.size += len(e.encoded) + len(e.message.Data) + e.message.Metadata.size()
 	if err == nil && d.size > maxDecisionBytes {
 		err = fmt.Errorf("the decision has more than %d bytes: keep large data elsewhere, and record its address", maxDecisionBytes)
+	}
+	if err == nil {
+		err = checkStorable("the message", e.message.Data)
 	}
 	d.mistake = cmp.Or(d.mistake, err)
 	if d.mistake == nil {

@@ -21,7 +21,7 @@ var (
 	ErrConflict = errors.New("the key is at a different version")
 	// ErrIDReused means that the key has already received a different command with the same [ID].
 	ErrIDReused = errors.New("the id belongs to another command")
-	// ErrInvalid means that the command was not sent because its type, key, ID or size is invalid.
+	// ErrInvalid means that the command was not sent because its type, key, ID, size or nesting is invalid.
 	ErrInvalid = errors.New("invalid command")
 	// ErrExpired means that the command is too old for the entity to tell whether it is a duplicate. See [Remember]. If
 	// the command was a retry, check the key's history before you resend it.
@@ -135,7 +135,7 @@ func reject(err error) *refusal {
 	}
 	r.Type = errorName(reflect.TypeOf(err))
 	r.Text = shorten(err.Error())
-	if data, err := marshal(err); r.Type != "" && err == nil && len(data) <= maxReasonBytes {
+	if data, err := marshal(err); r.Type != "" && err == nil && len(data) <= maxReasonBytes && checkStorable("the error", data) == nil {
 		r.Data = data
 	}
 	return r

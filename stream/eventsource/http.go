@@ -1,6 +1,7 @@
 package eventsource
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/stream"
@@ -45,21 +47,36 @@ func (c *Client[S]) HandlerFor[Body any](f func(ctx context.Context, key string,
 	})
 }
 
-// readBody decodes a JSON request body into value, and reports whether it succeeded. If the body is invalid or has
-// unknown fields, readBody responds with status 400. An empty body leaves value unchanged.
+// readBody decodes a JSON request body into value, and reports whether it succeeded. If the body is invalid, exceeds
+// a limit or has unknown fields, readBody responds with status 400. An empty body leaves value unchanged.
 func readBody(w http.ResponseWriter, r *http.Request, value any) bool {
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxCommandBytes))
-	d.DisallowUnknownFields()
-	err := d.Decode(value)
-	if err == nil {
-		if _, err = d.Token(); err == nil {
-			err = errors.New("it has more than one value")
-		}
-	}
-	if err != io.EOF {
+	err := decodeBody(r.Body, value)
+	if err != nil {
 		WriteError(w, fmt.Errorf("%w: the body: %w", ErrInvalid, err))
 	}
-	return err == io.EOF
+	return err == nil
+}
+
+func decodeBody(body io.Reader, value any) error {
+	text, err := input.ReadAll(body, "it", maxCommandBytes)
+	if err != nil {
+		return err
+	}
+	if err := input.CheckDepth(text, "it", input.MaxDepth); err != nil {
+		return err
+	}
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	err = d.Decode(value)
+	if err == nil {
+		if _, err = d.Token(); err == nil {
+			return errors.New("it has more than one value")
+		}
+	}
+	if err == io.EOF {
+		return nil
+	}
+	return err
 }
 
 // Serve sends a command to the key r.PathValue("key"), and waits up to 30 seconds for the [Reply], which it writes as

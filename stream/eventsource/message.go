@@ -8,16 +8,10 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
-)
-
-// Size limits in bytes. The outcome message sent to a saga contains both the command and its events, so together they
-// must fit within Kafka's default 1 MiB record limit.
-const (
-	maxCommandBytes  = 256 << 10
-	maxDecisionBytes = 512 << 10
 )
 
 // kind distinguishes commands from the other messages that an entity handles.
@@ -79,6 +73,7 @@ func (s messageSerde) Decode(src []byte) (message, error) {
 		m.Digest = sha256.Sum256(src)
 		return m, nil
 	}
+	err = cmp.Or(input.CheckDepth(src, "it", maxStoredDepth), err)
 	var legible struct {
 		ID, Type string
 		Data     json.RawMessage
@@ -120,8 +115,10 @@ func (d *definition) commandsOptions() []topology.TopicOption {
 	return []topology.TopicOption{topology.Partitions(d.partitions), topology.AppendTime(), topology.WithoutTimeHeader()}
 }
 
+var replySerde = serde.WithName("json(reply)", serde.JSON[reply]())
+
 func (d *definition) repliesTopic() topology.Topic[string, reply] {
-	return topology.NewTopic(entityinfo.Replies.Of(d.name), serde.String, serde.WithName("json(reply)", serde.JSON[reply]()),
+	return topology.NewTopic(entityinfo.Replies.Of(d.name), serde.String, replySerde,
 		topology.Partitions(d.partitions), topology.Retention(entityinfo.ReplyRetention), topology.WithoutTimeHeader())
 }
 
@@ -142,6 +139,8 @@ func (m *message) check(key string) error {
 		return fmt.Errorf("a caller cannot send a message of the kind %.100q", m.Kind)
 	case len(m.Data) > maxCommandBytes && m.Kind == kindCommand:
 		return fmt.Errorf("the command has %d bytes: use at most %d", len(m.Data), maxCommandBytes)
+	case len(m.Type) > maxNameBytes:
+		return checkName("type", m.Type)
 	case m.Entity == "" && strings.HasPrefix(m.ID, entityinfo.OwnIDPrefix):
 		return fmt.Errorf("the id begins with %q, which is reserved for sagas: use another one", entityinfo.OwnIDPrefix)
 	case m.Key != "" && m.Kind != kindOutcome: // outcomes are exempt, because they may be reporting an invalid key
@@ -222,7 +221,7 @@ func (d *definition) encodeCommand(key string, c Command) (message, error) {
 	if err != nil {
 		return m, err
 	}
-	return m, m.check(key)
+	return m, m.checkNew(key)
 }
 
 func (d *definition) commandMessage(c Command) (message, error) {

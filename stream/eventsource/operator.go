@@ -153,10 +153,7 @@ func (h *handling) dismiss(code string, err error) error {
 	h.report(err)
 	h.count(why)
 	if h.fromStream() { // the key and ID may be invalid, so store the refusal under a derived ID
-		m := message{ID: shorten(h.message.ID), Type: shorten(h.message.Type)}
-		if len(h.message.Data) <= maxCommandBytes {
-			m.Data = h.message.Data
-		}
+		m := message{ID: shorten(h.message.ID), Type: shorten(h.message.Type), Data: h.message.Data}.carriable()
 		id := ownID(h.key, h.message.ID, h.message.fingerprint(h.message.Data))
 		if err := h.remember.add("", id, outcome{Fingerprint: id, Error: why, Refused: &refusedCommand{shorten(h.key), h.now, m}}); err != nil {
 			return err
@@ -190,6 +187,11 @@ func (h *handling) take() error {
 	if done, err := h.repeat(); done || err != nil {
 		return err
 	}
+	if h.message.Kind == kindCommand {
+		if err := h.message.checkCarriable(); err != nil {
+			return h.fail(err)
+		}
+	}
 	switch k := h.parked[h.key]; {
 	case k != nil && h.retriedByCaller():
 		return h.refuseForNow(refuse(codeParked, "key %q continues when the app is fixed: %s", h.key, k.reason))
@@ -205,9 +207,14 @@ func (h *handling) take() error {
 		h.report(failure)
 		return h.refuseForNow(refuse(codeOf(failure), "%s", failure))
 	default:
-		h.report(failure)
-		return h.conclude(reply{Version: h.version, Error: refuse(codeFailed, "%s", failure)}, nil)
+		return h.fail(failure)
 	}
+}
+
+// fail makes a failure the message's final outcome.
+func (h *handling) fail(failure error) error {
+	h.report(failure)
+	return h.conclude(reply{Version: h.version, Error: refuse(codeFailed, "%s", failure)}, nil)
 }
 
 // repeat answers a message that must not be decided, usually because its ID already has an outcome. If done is false,
@@ -263,7 +270,7 @@ func (h *handling) refuseIfUndecidable(notUnderstood error) (done bool, err erro
 func (h *handling) repeatOutcome() error {
 	r := reply{Version: h.first.Version, Error: h.first.Error}
 	events, err := h.events(r.Version-h.first.Events+1, r.Version, 2*maxDecisionBytes)
-	if err == nil && h.first.Imported {
+	if err == nil {
 		err = checkPage(events)
 	}
 	if err != nil {
@@ -342,7 +349,8 @@ func (h *handling) conclude(r reply, effects []effect) error {
 		return h.answerCaller(r)
 	}
 	return h.sendAt(h.input, m.Entity, m.Key, message{
-		Kind: kindOutcome, ID: ownID(m.ID), Cause: m.ID, Type: m.Type, Data: m.Data, Entity: h.def.name, Key: h.key, Outcome: &r, Metadata: m.Metadata,
+		Kind: kindOutcome, ID: ownID(m.ID), Cause: m.ID, Type: m.Type, Data: m.carriable().Data,
+		Entity: h.def.name, Key: h.key, Outcome: &r, Metadata: m.Metadata,
 	})
 }
 
@@ -356,7 +364,7 @@ func (h *handling) rememberOutcome(id string, r reply) error {
 		}
 	}
 	if r.Error != nil && h.fromStream() {
-		first.Refused = &refusedCommand{h.key, h.now, *h.message}
+		first.Refused = &refusedCommand{h.key, h.now, h.message.carriable()}
 		h.report(fmt.Errorf("no caller waits for this refusal, see `leat entity refused %s`: %w", h.def.name, r.Error.err()))
 	}
 	return h.remember.add(h.key, id, first)
@@ -429,6 +437,9 @@ func (h *handling) addReactions(d *Decision) (err error) {
 				// Include the command ID, because a version can be reused after the events topic has been repaired.
 				id := ownID(h.def.name, e.Key, strconv.FormatInt(e.Version, 10), e.Command)
 				m, err := h.def.eventMessage(id, e)
+				if err == nil {
+					err = checkStorable("the event", m.Data)
+				}
 				// Keys often come from user input, so an invalid key must not block a saga. Fail the command only if a client is
 				// waiting for the reply.
 				if invalid := m.check(key); err == nil && invalid != nil && !h.retriedByCaller() {
@@ -496,22 +507,14 @@ func (h *handling) addState(r *reply, s *snapshot) error {
 	if size := len(encoded.json); size > maxDecisionBytes {
 		return fmt.Errorf("the state has %d bytes, but replies are limited to %d: use StateAt or a projection", size, maxDecisionBytes)
 	}
+	if err := checkStorable("the state", encoded.json); err != nil {
+		return err
+	}
 	r.State = encoded.json
 	if encoded.loss == "" {
 		r.Shape = h.def.stateShape
 	}
 	return nil
-}
-
-// checkPage returns an error if events do not fit into a reply, which would stop the task. Imported events can have any size, and grow
-// when they are encoded again.
-func checkPage(events []json.RawMessage) error {
-	const limit = 900 << 10
-	encoded, err := json.Marshal(events)
-	if len(encoded) > limit {
-		return fmt.Errorf("the next events have %d bytes, but replies are limited to %d: pass the app to Entity.Client to read them", len(encoded), limit)
-	}
-	return err
 }
 
 // events returns the key's events with versions in [from, to]. It stops early once their total size reaches limit

@@ -2,12 +2,15 @@ package eventsource
 
 import (
 	"cmp"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/topology"
@@ -90,6 +93,9 @@ func (a *agent) retryBy(key string, at int64) {
 func (h *handling) park(failure error) error {
 	k := h.parked[h.key]
 	row := &pendingRow{Message: *h.message, Since: h.now}
+	if _, err := json.Marshal(row); err != nil { // an earlier release has sent a message with all the levels that Go can encode
+		return h.fail(errors.Join(failure, input.TooDeep("the message, which would have to be parked,", maxStoredDepth)))
+	}
 	if k == nil && len(h.parked) >= h.def.maxParked && h.message.Kind != kindTimeout { // timeouts are exempt, since they are already stored
 		return fmt.Errorf("%w: the partition has %d parked keys and cannot park key %q too: "+
 			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; "+

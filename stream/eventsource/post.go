@@ -7,11 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"reflect"
 	"strings"
 	"unicode"
+
+	"github.com/leatlog/leat/internal/input"
 )
 
 // Post returns a call function for [Entity.Call] that posts the call's data to url as JSON, and decodes the JSON
@@ -63,7 +64,7 @@ func post(ctx context.Context, client *http.Client, url, id string, data, result
 		return err
 	}
 	defer response.Body.Close()
-	body, err = io.ReadAll(io.LimitReader(response.Body, maxDecisionBytes))
+	body, err = input.ReadAll(response.Body, "the response", maxDecisionBytes)
 	body = bytes.TrimSpace(body)
 	failure := StatusError{response.StatusCode, shorten(string(body[:min(len(body), 1000)]))}
 	switch status := response.StatusCode; {

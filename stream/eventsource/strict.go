@@ -97,7 +97,7 @@ func (s *strictness) unmarshal(data []byte, pointer reflect.Value) error {
 	if !jsontext.Value(data).IsValid(jsontext.AllowInvalidUTF8(true)) {
 		return errors.New("it has a field twice")
 	}
-	return s.check(pointer.Type().Elem(), parse(data), "")
+	return s.check(pointer.Type().Elem(), parse(data), nil)
 }
 
 // parse returns valid JSON as maps, slices and so on.
@@ -139,7 +139,7 @@ func isPlain(t reflect.Type, seen map[reflect.Type]bool) bool {
 
 // check returns an error if decoding the JSON tree into a t would silently drop data. path is the tree's location in
 // the document.
-func (s *strictness) check(t reflect.Type, tree any, path string) error {
+func (s *strictness) check(t reflect.Type, tree any, path *fieldPath) error {
 	object, _ := tree.(map[string]any)
 	list, _ := tree.([]any)
 	switch kind := t.Kind(); {
@@ -167,7 +167,7 @@ func (s *strictness) check(t reflect.Type, tree any, path string) error {
 	return nil
 }
 
-func (s *strictness) checkFields(fields []jsonfield.Field, object map[string]any, path string) (err error) {
+func (s *strictness) checkFields(fields []jsonfield.Field, object map[string]any, path *fieldPath) (err error) {
 	filled := make([]bool, len(fields))
 	for _, name := range slices.Sorted(maps.Keys(object)) {
 		i := slices.IndexFunc(fields, func(f jsonfield.Field) bool { return f.Name == name })
@@ -178,10 +178,10 @@ func (s *strictness) checkFields(fields []jsonfield.Field, object map[string]any
 		case i < 0:
 			err = s.unknown(path, name)
 		case filled[i]:
-			err = fmt.Errorf("it has the field %q twice", join(path, fields[i].Name))
+			err = fmt.Errorf("it has the field %q twice", path.with(fields[i].Name))
 		default:
 			filled[i] = true
-			err = s.check(fields[i].Go.Type, object[name], join(path, name))
+			err = s.check(fields[i].Go.Type, object[name], path.with(name))
 		}
 		if err != nil {
 			return err
@@ -190,11 +190,28 @@ func (s *strictness) checkFields(fields []jsonfield.Field, object map[string]any
 	return nil
 }
 
-func join(path, name string) string { return strings.TrimPrefix(path+"."+name, ".") }
+// fieldPath locates a field in a document, and nil is the document itself. A string for each field would take quadratic
+// time if the fields are deeply nested, or their parents have long names.
+type fieldPath struct {
+	parent *fieldPath
+	name   string
+}
+
+func (p *fieldPath) with(name string) *fieldPath { return &fieldPath{p, name} }
+
+// String returns the names, separated by dots.
+func (p *fieldPath) String() string {
+	var names []string
+	for ; p != nil; p = p.parent {
+		names = append(names, p.name)
+	}
+	slices.Reverse(names)
+	return strings.Join(names, ".")
+}
 
 // unknown returns the error for a field that the type does not read, or nil if it was removed on purpose.
-func (s *strictness) unknown(parent, name string) error {
-	path := join(parent, name)
+func (s *strictness) unknown(parent *fieldPath, name string) error {
+	path := parent.with(name).String()
 	if slices.ContainsFunc(s.removed, func(removed string) bool { return strings.EqualFold(removed, path) }) {
 		return nil
 	}
@@ -214,7 +231,7 @@ const maxProbes = 32
 // checkCustom detects data loss in a type with custom JSON methods. Reflection can't reveal which fields such a type
 // reads, so checkCustom experiments. A non-empty field counts as lost if it is missing after re-encoding, and
 // removing it from the input doesn't change the decoded value.
-func (s *strictness) checkCustom(t reflect.Type, whole any, path string) error {
+func (s *strictness) checkCustom(t reflect.Type, whole any, path *fieldPath) error {
 	decode := func() any {
 		data, _ := json.Marshal(whole) // can't fail: the value was parsed from JSON
 		value := reflect.New(t).Interface()
@@ -229,8 +246,8 @@ func (s *strictness) checkCustom(t reflect.Type, whole any, path string) error {
 	if err != nil {
 		return err
 	}
-	var compare func(read, written any, path string) error
-	compare = func(read, written any, path string) (err error) {
+	var compare func(read, written any, path *fieldPath) error
+	compare = func(read, written any, path *fieldPath) (err error) {
 		if list, ok := read.([]any); ok {
 			others, _ := written.([]any)
 			for i := 0; i < len(list) && len(list) == len(others) && err == nil; i++ {
@@ -243,8 +260,10 @@ func (s *strictness) checkCustom(t reflect.Type, whole any, path string) error {
 		for _, name := range slices.Sorted(maps.Keys(object)) {
 			member := object[name]
 			if other, found := others[name]; found {
-				err = compare(member, other, join(path, name))
-			} else if lost := s.unknown(path, name); lost != nil && !isEmpty(member) {
+				err = compare(member, other, path.with(name))
+			} else if isEmpty(member) {
+				continue
+			} else if lost := s.unknown(path, name); lost != nil {
 				delete(object, name)
 				probes++
 				if probes > maxProbes || reflect.DeepEqual(decode(), value) {
@@ -276,7 +295,7 @@ func isEmpty(tree any) bool {
 
 // checkNumbers returns an error if tree contains an integer that a float64 can't represent exactly. Decoding into an
 // interface uses float64, and would silently round such a number.
-func checkNumbers(tree any, path string) error {
+func checkNumbers(tree any, path *fieldPath) error {
 	switch tree := tree.(type) {
 	case json.Number:
 		whole, isWhole := new(big.Int).SetString(tree.String(), 10)

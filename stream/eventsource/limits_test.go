@@ -1,0 +1,194 @@
+package eventsource_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/leatlog/leat/stream/eventsource"
+	"github.com/leatlog/leat/stream/streamtest"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+type (
+	// Remark is both a command and its event. Deepen records a Remark that nests the state in more levels.
+	Remark struct{ Details any }
+	Deepen struct{ Levels int }
+	// Bury is a command and an event that nests the state in more levels.
+	Bury struct{ Levels int }
+	// Garble records a Garbled, whose JSON isn't UTF-8.
+	Garble  struct{}
+	Garbled struct{ Raw json.RawMessage }
+	// Relay makes a saga send a Remark, and Relayed is the error that comes back.
+	Relay   struct{ Levels int }
+	Relayed struct{ Error string }
+)
+
+func nestedIn(levels int, value any) any {
+	for range levels {
+		value = []any{value}
+	}
+	return value
+}
+
+// remark returns a Remark as JSON with the given number of levels.
+func remark(levels int) string {
+	return `{"Details":` + strings.Repeat("[", levels-1) + strings.Repeat("]", levels-1) + "}"
+}
+
+func newRemarks() *eventsource.Entity[Remark] {
+	return eventsource.New[Remark]("accounts").
+		Command(func(_ Remark, d *eventsource.Decision, c Remark) error { return d.Record(c) }).
+		Command(func(_ Remark, d *eventsource.Decision, c Bury) error { return d.Record(c) }).
+		Command(func(_ Remark, d *eventsource.Decision, c Deepen) error {
+			return d.Record(Remark{nestedIn(c.Levels, nil)})
+		}).
+		Command(func(_ Remark, d *eventsource.Decision, _ Garble) error {
+			return d.Record(Garbled{json.RawMessage("\"\xff\"")})
+		}).
+		Event(func(_ Remark, e Remark) Remark { return e }).
+		Event(func(s Remark, e Bury) Remark { return Remark{nestedIn(e.Levels, s.Details)} }).
+		Event(func(s Remark, _ Garbled) Remark { return s })
+}
+
+func newRelays(remarks *eventsource.Entity[Remark]) *eventsource.Entity[Relayed] {
+	return eventsource.New[Relayed]("relays").
+		Command(func(_ Relayed, d *eventsource.Decision, c Relay) error {
+			d.Send("ann", Remark{nestedIn(c.Levels-1, nil)})
+			return nil
+		}).
+		Outcome(remarks, func(_ Relayed, d *eventsource.Decision, o eventsource.Outcome[Remark]) error {
+			return d.Record(Relayed{fmt.Sprint(o.Err)})
+		}).
+		Event(func(_ Relayed, e Relayed) Relayed { return e })
+}
+
+const newLimit, storedLimit = "limit of 256 levels", "limit of 9990 levels"
+
+func TestNewCommandsHaveLimits(t *testing.T) {
+	c := newCluster(t)
+	entity := newRemarks()
+	remarks, _ := c.start(entity)
+
+	if _, err := remarks.Send(c.ctx, "ann", Remark{nestedIn(255, nil)}); err != nil {
+		t.Errorf("a command at the limit: %v", err)
+	}
+	tooDeep := Remark{nestedIn(256, nil)}
+	if _, err := remarks.Send(c.ctx, "ann", tooDeep); !errors.Is(err, eventsource.ErrInvalid) || !strings.Contains(err.Error(), newLimit) {
+		t.Errorf("the client's error is %v", err)
+	}
+	if _, err := entity.Commands().Value.Append(nil, eventsource.Command{ID: "1", Data: tooDeep}); err == nil || !strings.Contains(err.Error(), newLimit) {
+		t.Errorf("a stream's error is %v", err)
+	}
+	for _, step := range []struct {
+		body, has string
+		status    int
+	}{
+		{remark(257), newLimit, 400},
+		{remark(20_000), newLimit, 400},
+		{`{"Details":"` + strings.Repeat("a", 256<<10) + `"}`, "limit of 256 KiB", 400},
+		{remark(256), `"version":2`, 200},
+	} {
+		request := httptest.NewRequestWithContext(c.ctx, http.MethodPost, "/", strings.NewReader(step.body))
+		request.SetPathValue("key", "ann")
+		response := httptest.NewRecorder()
+		remarks.Handler[Remark]().ServeHTTP(response, request)
+		if response.Code != step.status || !strings.Contains(response.Body.String(), step.has) {
+			t.Errorf("a body of %d bytes has status %d: %.200s", len(step.body), response.Code, response.Body)
+		}
+	}
+}
+
+// expectReply checks that there is one new reply, and that it contains a text.
+func (s *script) expectReply(has string) {
+	s.t.Helper()
+	if got := s.replies.ReadStrings(); len(got) != 1 || !strings.Contains(got[0], has) {
+		s.t.Errorf("the replies are %.300q, want one with %s", got, has)
+	}
+}
+
+// An earlier release may have written these commands, so the limit for new commands doesn't apply.
+func TestEveryCommandInTheTopicIsAnswered(t *testing.T) {
+	s := scriptOf(t, newRemarks())
+	for levels, want := range map[int]string{
+		257: `"version":1`, 9990: `"version":1`, 9991: storedLimit, 9997: storedLimit, 9998: storedLimit, 9999: storedLimit, 20_000: storedLimit,
+	} {
+		key := fmt.Sprint(levels)
+		for range 2 {
+			s.sendRaw(key, `{"id":"1","type":"Remark","data":`+remark(levels)+"}")
+			s.expectReply(want)
+			s.Crash()
+		}
+	}
+	s.expectState("9990", remark(9990))
+	s.sendRaw("9990", `{"kind":"read","from":1}`)
+	s.expectReply(remark(9990))
+}
+
+func TestDeepCommandsWithoutACallerDoNotBlockThePartition(t *testing.T) {
+	remarks := newRemarks()
+	s := scriptOf(t, remarks, newRelays(remarks))
+	commands := s.Input(topology.NewTopic("accounts-commands", serde.String, serde.String))
+	for i, fields := range []string{
+		`"id":"1","type":"Remark","data":%s`,
+		`"id":"2","type":"Unknown","data":%s`,
+		`"id":"3","type":"Remark","unknown":%s`,
+		`"id":"","type":"Remark","data":%s`,
+		`"id":"4","expect":"3","data":%s`,
+		`"id":"5","kind":"event","entity":"relays","type":"Relayed","data":%s`,
+	} {
+		key := fmt.Sprint(i)
+		commands.Send(key, "{"+fmt.Sprintf(fields, remark(9999))+"}", s.Now())
+		s.replies.Read()
+		s.sendRaw(key, `{"id":"next","type":"Remark"}`)
+		s.expectReplies("1 1")
+	}
+}
+
+func TestCommandFailsAloneIfItsResultsCannotBeStored(t *testing.T) {
+	s := scriptOf(t, newRemarks())
+	s.sendRaw("ann", `{"id":"first","type":"Remark","data":{"Details":1}}`)
+	s.expectReplies("1 1")
+	for i, command := range []string{
+		`"type":"Deepen","data":{"Levels":9990}`,
+		`"type":"Deepen","data":{"Levels":9997}`,
+		`"type":"Deepen","data":{"Levels":20000}`,
+		`"type":"Bury","data":{"Levels":9999}`,
+		`"type":"Bury","data":{"Levels":20000}`,
+		`"type":"Garble"`,
+	} {
+		s.sendRaw("ann", fmt.Sprintf(`{"id":"%d",%s}`, i, command))
+		s.expectReplies("1 0 failed")
+		s.expectState("ann", `{"Details":1}`)
+	}
+}
+
+func TestSagaLearnsThatItsCommandIsTooDeep(t *testing.T) {
+	remarks := newRemarks()
+	relays := newRelays(remarks)
+	s := scriptOf(t, remarks, relays)
+	events := s.Output(relays.Events())
+	for levels, want := range map[int]string{256: "<nil>", 257: newLimit, 9999: newLimit} {
+		s.Input(relays.Commands()).Send("relay", eventsource.Command{ID: fmt.Sprint(levels), Data: Relay{levels}}, s.Now())
+		expectRelayed(t, events, want)
+	}
+
+	// These are in the topic already. Each < takes six bytes in an outcome.
+	commands := s.Input(topology.NewTopic("accounts-commands", serde.String, serde.String))
+	for data, want := range map[string]string{remark(9999): storedLimit, `{"Details":"` + strings.Repeat("<", 200<<10) + `"}`: "with its escapes"} {
+		commands.Send("ann", fmt.Sprintf(`{"id":"%d","type":"Remark","entity":"relays","key":"relay","data":%s}`, len(data), data), s.Now())
+		expectRelayed(t, events, want)
+	}
+}
+
+func expectRelayed(t *testing.T, events *streamtest.Output[string, eventsource.Event], want string) {
+	t.Helper()
+	if got := events.Read(); len(got) != 1 || !strings.Contains(got[0].Value.Data.(Relayed).Error, want) {
+		t.Errorf("the saga has recorded %v, want the error %s", got, want)
+	}
+}
