@@ -3,11 +3,14 @@ package streamtest_test
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -185,36 +188,27 @@ func buildLarge(shape string, n int) *topology.Topology {
 	return l.Topology
 }
 
-// allocatedBy returns how many bytes f allocates.
-func allocatedBy(f func()) uint64 {
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	f()
-	runtime.ReadMemStats(&after)
-	return after.TotalAlloc - before.TotalAlloc
-}
-
-// A pass that follows every path would never finish. One that searches from every node allocates 16 times as much for a
-// program that is 4 times as large. The default names grow with the length of a chain, so only Build itself is measured.
+// A pass that follows every path would never finish. One that searches from every node allocates 16 times as often for a
+// program that is 4 times as large.
 func TestBuildTakesLinearWork(t *testing.T) {
 	for shape := range largeShapes {
 		t.Run(shape, func(t *testing.T) {
-			work := func(steps int) uint64 {
+			work := func(steps int) float64 {
 				top := buildLarge(shape, steps)
-				return allocatedBy(func() {
+				return testing.AllocsPerRun(1, func() {
 					if _, err := top.Build(); err != nil {
 						t.Fatal(err)
 					}
 				})
 			}
-			if small, large := work(50), work(200); large > 6*small {
-				t.Errorf("Build allocates %d bytes for 50 steps, and %d for 200", small, large)
+			if small, large := work(40), work(160); large > 5*small {
+				t.Errorf("Build allocates %v times for 40 steps, and %v times for 160", small, large)
 			}
 		})
 	}
 }
 
-// Each of these programs has 2^40 paths or more.
+// Each of these programs has at least 2^40 paths.
 func TestLargeProgramsRun(t *testing.T) {
 	for shape, steps := range map[string]int{
 		"diamonds": 300, "diamonds with outputs": 40, "diamonds with state": 40, "diamonds with calls": 40, "diamonds after a partitioner": 40,
@@ -246,5 +240,30 @@ func TestDefaultNamesAreAbbreviatedOnlyIfTheyCannotBeStored(t *testing.T) {
 	}
 	if size := len(describe(20_000)); size > 20_000*300 {
 		t.Errorf("the description of 20,000 operators has %d bytes", size)
+	}
+}
+
+// A deploy describes both programs, and follows their operators to compare them.
+func TestLargeProgramsDeploy(t *testing.T) {
+	for _, shape := range []string{"diamonds with outputs", "chain of tables"} {
+		t.Run(shape, func(t *testing.T) {
+			d := streamtest.New(t, buildLarge(shape, 40))
+			next := buildLarge(shape, 40)
+			next.From(textTopic("added")).To(textTopic("added-out"))
+			if err := d.Deploy(next); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestLostRecordsAreFollowedThroughManyWindows(t *testing.T) {
+	built, err := buildLarge("diamonds with windows", 40).Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	lost := map[string][]deploy.Truncation{"in": {{Gap: checkpoint.Gap{Kind: checkpoint.AtStart, Until: 1000}}}}
+	if losses := deploy.AbandonedWindows(manifest.New(plan.Open(built), "app", nil), lost, nil); len(losses) != 40 {
+		t.Errorf("%d of the 40 operators lose windows", len(losses))
 	}
 }

@@ -3,6 +3,7 @@ package manifest
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -39,7 +40,11 @@ type Description struct {
 
 // Operator returns the named operator, or nil.
 func (d *Description) Operator(name string) *Operator {
-	// Each step of a walk through the graph ends here. The generic find would copy every operator that it passes.
+	i, found := sort.Find(len(d.Operators), func(i int) int { return strings.Compare(name, d.Operators[i].Name) })
+	if found {
+		return &d.Operators[i]
+	}
+	// New sorts the operators, but anyone may have written a stored description. The generic find would copy each operator.
 	for i := range d.Operators {
 		if d.Operators[i].Name == name {
 			return &d.Operators[i]

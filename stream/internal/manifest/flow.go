@@ -20,7 +20,8 @@ func (d *Description) Flow() Flow {
 			flow[t.Topic] = nil
 		}
 	}
-	users := func(o *Operator) []string { return NamesOf(d.Users(o.Name)) }
+	allUsers := d.AllUsers()
+	users := func(o *Operator) []string { return allUsers[o.Name] }
 	hasTopic := func(o *Operator) bool { return d.TopicOf(*o) != "" }
 	for _, source := range d.Operators {
 		from := d.TopicOf(source)

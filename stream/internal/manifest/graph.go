@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 )
 
 // This file walks a program's graph of operators. The package comment defines senders, dependencies and feeders.
@@ -90,6 +91,23 @@ func (d *Description) Users(name string) []*Operator {
 	return d.Where(func(o *Operator) bool { return slices.Contains(o.Inputs, name) })
 }
 
+// AllUsers returns the names of each operator's [Description.Users]. Use it for a walk downstream, which would otherwise scan all
+// operators at each step.
+func (d *Description) AllUsers() map[string][]string {
+	return d.readersBy(func(o *Operator) []string { return o.Inputs })
+}
+
+// readersBy returns, for each name, the operators that have it among their inputs.
+func (d *Description) readersBy(inputs func(*Operator) []string) map[string][]string {
+	readers := map[string][]string{}
+	for i := range d.Operators {
+		for _, input := range inputs(&d.Operators[i]) {
+			readers[input] = append(readers[input], d.Operators[i].Name)
+		}
+	}
+	return readers
+}
+
 // Dependencies returns the operators that must run for an operator to give its results. A processor's store depends on
 // all processors that use it.
 func (d *Description) Dependencies(o *Operator) []string {
@@ -103,13 +121,16 @@ func (d *Description) Dependencies(o *Operator) []string {
 // the customers doesn't recompute the orders that were joined with them. A Permanent store has no feeders, because it
 // is never recomputed.
 func (d *Description) Feeders(o *Operator) []string {
-	if s := d.Store(o.Store); s != nil && s.Permanent {
+	if o.Store != "" && cmp.Or(d.Store(o.Store), &Store{}).Permanent {
 		return nil
 	}
 	lookups := o.Inputs[len(o.Senders()):]
 	return slices.DeleteFunc(slices.Clone(d.Dependencies(o)), func(name string) bool {
+		if !slices.Contains(lookups, name) {
+			return false
+		}
 		input := d.Operator(name)
-		return slices.Contains(lookups, name) && input != nil && input.Role != prop.Store
+		return input != nil && input.Role != prop.Store
 	})
 }
 
@@ -150,11 +171,14 @@ func (d *Description) Owns(o, store *Operator) bool {
 // Walk returns the operators reachable from first, including those in first, in breadth-first order. next returns an
 // operator's neighbors.
 func (d *Description) Walk(first []string, next func(*Operator) []string) (reached []*Operator) {
-	for names := slices.Clone(first); len(names) > 0; names = names[1:] {
-		if o := d.Operator(names[0]); o != nil && !slices.Contains(reached, o) {
-			reached, names = append(reached, o), append(names, next(o)...)
+	walk.From(first, func(name string) []string {
+		o := d.Operator(name)
+		if o == nil {
+			return nil
 		}
-	}
+		reached = append(reached, o)
+		return next(o)
+	})
 	return reached
 }
 
@@ -196,7 +220,8 @@ func (d *Description) Behind(name string) []*Operator {
 // Reached returns the named operator and those downstream of it, but doesn't continue past an operator for which
 // isLast is true.
 func (d *Description) Reached(name string, isLast func(*Operator) bool) []*Operator {
-	return d.WalkUntil([]string{name}, func(o *Operator) []string { return NamesOf(d.Receivers(o.Name)) }, isLast)
+	receivers := d.readersBy((*Operator).Senders)
+	return d.WalkUntil([]string{name}, func(o *Operator) []string { return receivers[o.Name] }, isLast)
 }
 
 // InputsOf returns the topics that an operator depends on, including those of the tables that it looks up.

@@ -19,6 +19,7 @@ func New(p *plan.Physical, app string, partitions map[string]int32) *Manifest {
 		Globals: p.Globals, Entities: p.Entities, Dropped: p.Dropped, MergedInputs: p.MergedInputs(app),
 	}}
 	d := draft{&m.Description}
+	positions := map[string]int{}
 	for i := range p.SubTopologies {
 		s := &p.SubTopologies[i]
 		for _, source := range s.Sources {
@@ -47,7 +48,7 @@ func New(p *plan.Physical, app string, partitions map[string]int32) *Manifest {
 		for _, sink := range s.Sinks {
 			d.addTopic(sink.Topic, sink.Operator, "sink", partitions)
 		}
-		d.addOperators(s)
+		d.addOperators(s, positions)
 		d.addStores(s, partitions)
 	}
 	slices.SortStableFunc(m.Topics, func(a, b Topic) int {
@@ -92,15 +93,17 @@ func (d draft) addTopic(t plan.Topic, operator, role string, partitions map[stri
 // repartitionSuffix ends the name of the repartition that the compiler inserts after a grouping.
 const repartitionSuffix = ".repartition"
 
-func (d draft) addOperators(s *plan.SubTopology) {
+// addOperators adds the operators of a sub-topology. positions has the index of each operator that has been added.
+func (d draft) addOperators(s *plan.SubTopology, positions map[string]int) {
 	for _, o := range s.Operators {
-		if known := d.Operator(o.Name); known != nil { // a repartition belongs to the two sub-topologies that write and read it
+		if at, isKnown := positions[o.Name]; isKnown { // a repartition belongs to the two sub-topologies that write and read it
 			if len(o.Inputs) > 0 {
-				known.Inputs = o.Inputs
-				known.Lookups = o.Lookups
+				d.Operators[at].Inputs = o.Inputs
+				d.Operators[at].Lookups = o.Lookups
 			}
 			continue
 		}
+		positions[o.Name] = len(d.Operators)
 		d.Operators = append(d.Operators, Operator{
 			Name: o.Name, KindLabel: o.KindLabel, Properties: o.Properties, Inputs: o.Inputs, Topic: o.Topic, Store: o.Store, Formerly: o.Formerly,
 			Windows: o.Windows, Detail: o.Detail, Rules: o.Rules, Lookups: o.Lookups, CopyOf: o.CopyOf, Version: o.Version,

@@ -42,8 +42,10 @@ func (d *Description) RowsOf(names []string) string {
 			parts = append(parts, cmp.Or(o.CopyOf, o.Store))
 		case o.Role == prop.Repartition, o.Holds == prop.HoldsUpdates:
 			parts = append(parts, d.RowsOf(o.Senders()))
-		case o.PassesRows() && o.Emits != prop.Updates && d.RowsOf(o.Senders()) != "":
-			parts = append(parts, o.KindLabel+"("+d.RowsOf(o.Senders())+")")
+		case o.PassesRows() && o.Emits != prop.Updates:
+			if rows := d.RowsOf(o.Senders()); rows != "" {
+				parts = append(parts, o.KindLabel+"("+rows+")")
+			}
 		}
 	}
 	return strings.Join(parts, ", ")
@@ -69,15 +71,10 @@ type StoreOutputs struct {
 
 // OutputsOf returns the sinks that receive the results of an operator's store.
 func (d *Description) OutputsOf(store *Operator) (outputs StoreOutputs) {
-	emitsUpdates := func(name string) bool {
-		o := d.Operator(name)
-		return o != nil && o.Emits == prop.Updates
-	}
-	isTable := store.HasRows() && !store.Final()
 	for _, sink := range d.Reached(store.Name, func(o *Operator) bool { return o != store && o.HasState() }) {
 		switch {
 		case sink.Role != prop.Sink:
-		case isTable && slices.ContainsFunc(sink.Inputs, emitsUpdates):
+		case store.updatesRows() && d.writesUpdates(sink):
 			outputs.Tables = append(outputs.Tables, sink)
 		default:
 			outputs.Streams = append(outputs.Streams, sink)
@@ -86,11 +83,19 @@ func (d *Description) OutputsOf(store *Operator) (outputs StoreOutputs) {
 	return outputs
 }
 
+// updatesRows reports whether an operator is a table whose rows can change after it has emitted them.
+func (o *Operator) updatesRows() bool { return o.HasRows() && !o.Final() }
+
+// writesUpdates reports whether a sink directly follows a table.
+func (d *Description) writesUpdates(sink *Operator) bool {
+	return slices.ContainsFunc(d.Named(sink.Inputs), func(o *Operator) bool { return o != nil && o.Emits == prop.Updates })
+}
+
 // SoleTable returns the store whose rows an output receives, or "" if there isn't exactly one.
 func (d *Description) SoleTable(place string) string {
-	tables := slices.DeleteFunc(d.StoreOperators(), func(table *Operator) bool {
-		return !slices.Contains(d.PlacesOf(d.OutputsOf(table).Tables), place)
-	})
+	sinks := slices.DeleteFunc(d.SinksOf(place), func(sink *Operator) bool { return !d.writesUpdates(sink) })
+	nearest := d.SendersUntil(NamesOf(sinks), func(o *Operator) bool { return o.Role != prop.Sink && o.HasState() })
+	tables := slices.DeleteFunc(nearest, func(o *Operator) bool { return !o.updatesRows() })
 	if len(tables) != 1 {
 		return ""
 	}

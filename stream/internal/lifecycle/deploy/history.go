@@ -114,16 +114,16 @@ func wrongOperators(m *manifest.Manifest, topic string, initial defect) map[stri
 		sources = append(sources, visit{o, initial})
 	}
 	wrong := map[string]bool{}
+	users := m.AllUsers()
 	walk.From(sources, func(from visit) (next []visit) {
 		if from.defect == wrongResults {
 			wrong[from.operator.Name] = true
 		}
-		for i := range m.Operators {
-			to := &m.Operators[i]
-			isWritten := to.Role == prop.Store && slices.Contains(from.operator.Inputs, to.Name)
-			if isWritten || slices.Contains(to.Inputs, from.operator.Name) {
-				next = append(next, visit{to, from.defect.after(to)})
-			}
+		for _, to := range m.WithStores([]*manifest.Operator{from.operator})[1:] {
+			next = append(next, visit{to, from.defect.after(to)})
+		}
+		for _, to := range m.Named(users[from.operator.Name]) {
+			next = append(next, visit{to, from.defect.after(to)})
 		}
 		return next
 	})

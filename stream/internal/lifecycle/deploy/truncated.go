@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
@@ -103,11 +104,12 @@ func (r *Rebuild) AcceptsLossIn(topic string) bool {
 // incompleteStores implements [plan.Deployment.Incomplete].
 func incompleteStores(m *manifest.Manifest, topic string, until int64) map[string]int64 {
 	stores := map[string]int64{}
+	missingAt := missingTimes(m, lostUntil(until, manifest.SourceTopics(m.Where(func(o *manifest.Operator) bool { return o.Role == prop.Source }))))
 	for _, o := range m.StoreOperators() {
 		if !hasWindows(m, m.Store(o.Store)) || !slices.Contains(m.TopicsBefore(o), topic) {
 			continue
 		}
-		if time := latestMissing(m, o, lostUntil(until, m.InputsFeeding(o))); time != plan.NoTime {
+		if time := missingAt(o); time != plan.NoTime {
 			stores[o.Store] = time
 		}
 	}
@@ -126,12 +128,13 @@ func lostUntil(time int64, topics []string) map[string][]Truncation {
 // LeaveOutTruncated makes the stores that begin empty leave out every window that may lack a lost record, and returns
 // their operators. lost has the truncated partitions by topic.
 func (s *Succession) LeaveOutTruncated(lost map[string][]Truncation) (affected []*manifest.Operator) {
+	missingAt := missingTimes(s.new, lost)
 	for _, o := range s.new.StoreOperators() {
 		store := s.new.Store(o.Store)
 		if store.Permanent || !hasWindows(s.new, store) || !s.isAdded(o) {
 			continue
 		}
-		time := latestMissing(s.new, o, lost)
+		time := missingAt(o)
 		if time == plan.NoTime {
 			continue
 		}
@@ -146,12 +149,13 @@ func (s *Succession) LeaveOutTruncated(lost map[string][]Truncation) (affected [
 // AbandonedWindows describes the open and future windows that would get no result if the app had to reread inputs that have lost
 // some records. commits are the app's offsets before the reset or the restore.
 func AbandonedWindows(m *manifest.Manifest, lost map[string][]Truncation, commits Commits) (losses []string) {
+	missingAt := missingTimes(m, lost)
 	for _, o := range m.StoreOperators() {
 		store := m.Store(o.Store)
 		if store.Permanent || !hasWindows(m, store) {
 			continue
 		}
-		missing := latestMissing(m, o, lost)
+		missing := missingAt(o)
 		if missing != plan.NoTime && (areSessions(o.Windows) || lastAffected(o.Windows, missing) >= closedUntil(m, store, commits)) {
 			losses = append(losses, fmt.Sprintf("an input of operator %q has lost its oldest records, so %s", o.Name, leftOut(o.Windows, missing)))
 		}
@@ -168,6 +172,18 @@ func leftOut(w *plan.Windows, missing int64) string {
 // the lost records themselves, and the results that upstream windows leave out. While a Distinct warms up, it can also let duplicates
 // through, so its results don't count either.
 func latestMissing(m *manifest.Manifest, o *manifest.Operator, lost map[string][]Truncation) int64 {
+	return missingTimes(m, lost)(o)
+}
+
+// missingTimes returns a function that computes [latestMissing] once for each operator.
+func missingTimes(m *manifest.Manifest, lost map[string][]Truncation) func(*manifest.Operator) int64 {
+	return walk.Memo(func(o *manifest.Operator, missingAt func(*manifest.Operator) int64) int64 {
+		return latestMissingGiven(m, o, lost, missingAt)
+	})
+}
+
+// latestMissingGiven computes [latestMissing], given its results for the windows upstream.
+func latestMissingGiven(m *manifest.Manifest, o *manifest.Operator, lost map[string][]Truncation, missingAt func(*manifest.Operator) int64) int64 {
 	isWindowed := func(o *manifest.Operator) bool { return o.Past == prop.InWindows && o.Windows != nil }
 	latest := int64(plan.NoTime)
 	var warmUp int64
@@ -180,7 +196,7 @@ func latestMissing(m *manifest.Manifest, o *manifest.Operator, lost map[string][
 				latest = max(latest, t.latestLost(o.Windows))
 			}
 		} else if isWindowed(from) {
-			if missing := latestMissing(m, from, lost); missing != plan.NoTime {
+			if missing := missingAt(from); missing != plan.NoTime {
 				latest = max(latest, from.Windows.Reach(missing))
 			}
 		}
