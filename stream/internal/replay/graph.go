@@ -150,10 +150,15 @@ func (n *node) markInputs() {
 			in.pastEnd = true
 		}
 	}
+	isTable := n.Past == prop.LatestRow
+	readsPastEnd := len(n.stores) > 0 || n.Past == prop.OwnResults
+	if !isTable && !readsPastEnd {
+		return
+	}
 	for _, before := range upstream(n) {
 		if in := before.input; in != nil {
-			in.table = in.table || n.Past == prop.LatestRow
-			in.pastEnd = in.pastEnd || len(n.stores) > 0 || n.Past == prop.OwnResults
+			in.table = in.table || isTable
+			in.pastEnd = in.pastEnd || readsPastEnd
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
 	"github.com/leatlog/leat/topology/serde"
 )
 
@@ -33,19 +34,28 @@ type extent struct {
 // key, or nil.
 func (o *output) extent(timestamp int64, window *serde.Window) extent {
 	e := extent{first: timestamp, last: timestamp, newest: earliest, passed: latest}
+	var last []traced
 	for _, n := range o.writers {
-		n.trace(span{first: timestamp, last: timestamp, window: window}, true, &e)
+		last = append(last, traced{n, span{first: timestamp, last: timestamp, window: window}, true})
 	}
+	walk.From(last, func(at traced) []traced { return at.node.trace(at.span, at.flows, &e) })
 	return e
 }
 
-// trace follows a result upstream from an operator to the inputs, widening its span along the way. For example, an
+// traced is a span at an operator's output. flows is false if the result only looks up the operator's records.
+type traced struct {
+	node  *node
+	span  span
+	flows bool
+}
+
+// trace follows a result one step upstream, and returns the spans at the operator's inputs. For example, an
 // hourly count with timestamp 12:40 and five minutes of grace depends on the records from 12:00 to 12:59:59.999, and
 // closes at 13:05. If those records come from a one-minute join, the count depends on the join's input from 11:59 on.
 //
 // A span that is too wide only makes a result incomparable. A span that is too narrow would cause false differences.
 // Each operator declares how far back it looks.
-func (n *node) trace(s span, flows bool, e *extent) {
+func (n *node) trace(s span, flows bool, e *extent) (next []traced) {
 	s = n.widen(s)
 	if in := n.input; in != nil {
 		e.cut = e.cut || max(s.first, earliest) < in.since
@@ -61,11 +71,12 @@ func (n *node) trace(s span, flows bool, e *extent) {
 		e.cut = e.cut || slices.ContainsFunc(n.graph.inputs, func(in *input) bool { return in.since > earliest })
 	}
 	for _, before := range n.flows {
-		before.trace(s, flows, e)
+		next = append(next, traced{before, s, flows})
 	}
 	for _, table := range n.tables {
-		table.trace(span{first: s.first, last: s.last}, false, e)
+		next = append(next, traced{table, span{first: s.first, last: s.last}, false})
 	}
+	return next
 }
 
 // widen converts a span at the operator's output to the corresponding span at its input.
