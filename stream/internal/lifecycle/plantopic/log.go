@@ -123,6 +123,9 @@ func withWayOut(err error) error {
 
 // Swap implements [transition.Log]. The plan topic must exist.
 func (l *Log) Swap(ctx context.Context, next transition.Record) error {
+	if hasTooManyElements(next.Manifest) { // nobody could read it again
+		return fmt.Errorf("the program's description exceeds the limit of %d elements: remove operators or rules, or split the app", maxCommas)
+	}
 	var value bytes.Buffer
 	encoder := json.NewEncoder(&value)
 	encoder.SetEscapeHTML(false) // keep the manifest's bytes, which are compared at each start

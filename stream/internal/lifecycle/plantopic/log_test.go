@@ -2,6 +2,7 @@ package plantopic_test
 
 import (
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -61,4 +62,14 @@ func TestLogHasOneWinnerEvenAfterCompaction(t *testing.T) {
 		}
 		return isCompacted
 	})
+}
+
+func TestUnreadablyLargeManifestIsNotWritten(t *testing.T) {
+	record := transition.Record{Revision: 1, Manifest: []byte("[" + strings.Repeat("0,", 200_000) + "0]")}
+	if _, err := plantopic.ManifestOf(record); err == nil {
+		t.Fatal("the manifest can be read")
+	}
+	if err := plantopic.NewLog(nil, "app").Swap(t.Context(), record); err == nil || !strings.Contains(err.Error(), "limit of 131072 elements") {
+		t.Errorf("the error is %v", err)
+	}
 }

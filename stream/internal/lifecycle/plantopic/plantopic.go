@@ -175,14 +175,17 @@ func ManifestOf(r transition.Record) (*manifest.Manifest, error) {
 	return m, nil
 }
 
+// maxCommas bounds the memory of a decoded manifest. The console decodes manifests inside a broker, and any client can write them.
+const maxCommas = 1 << 17
+
+func hasTooManyElements(encoded []byte) bool { return bytes.Count(encoded, []byte(",")) > maxCommas }
+
 // decodeManifest returns a record's manifest, or nil. After a reset, that manifest describes no program.
 func decodeManifest(r transition.Record) (*manifest.Manifest, error) {
 	if r.Manifest == nil {
 		return nil, nil
 	}
-	// The console runs this code inside a broker, on plans that any client can write, so its memory must be bounded.
-	const maxCommas = 1 << 17
-	if bytes.Count(r.Manifest, []byte(",")) > maxCommas {
+	if hasTooManyElements(r.Manifest) {
 		return nil, invalidRecord(fmt.Errorf("it has more than %d elements", maxCommas))
 	}
 	m, err := manifest.Decode(r.Manifest)
