@@ -71,7 +71,11 @@ func (p *ExpiryPosition) published() plan.Turn {
 			sinks = append(sinks, p.i.sinks[id])
 		}
 	}
-	return p.i.Ctx.CommittedTurn(g.SourceIndexes(p.i.part, p.node.Node, (*graph.Node).Senders), sinks)
+	var sources []int
+	for _, id := range g.SourcesInTask((*graph.Node).Senders).Before(p.node.Node) {
+		sources = append(sources, p.i.sourceIndexes[id])
+	}
+	return p.i.Ctx.CommittedTurn(sources, sinks)
 }
 
 // Remove records that a row's timer has fired, and returns the stamp for the row's tombstone. Overdue rows share one turn, and
