@@ -7,8 +7,7 @@ import "slices"
 type Correction struct {
 	Generation int64  `json:"generation"`
 	Store      string `json:"store"`
-	// Output identifies the output, in the form "topic NAME".
-	Output string `json:"output"`
+	Output     Place  `json:"output"`
 	// Previous names the retired store that produced the output's current rows. Only rows that differ from that store are
 	// sent. If Previous is "", all rows are sent.
 	Previous string `json:"previous,omitempty"`

@@ -35,7 +35,7 @@ type Description struct {
 	Redrives []string `json:"redrives,omitempty"`
 	// Collected maps an output's place to the last rebuild that has collected its results. Like a rebuilt store's changelog, it is
 	// part of the program's [deploy.Structure], so only a handover can change it.
-	Collected map[string]string `json:"collected,omitempty"`
+	Collected map[Place]string `json:"collected,omitempty"`
 }
 
 // Operator returns the named operator, or nil.
@@ -70,12 +70,12 @@ func (d *Description) SameTopic(t Topic) *Topic {
 
 // Input returns the named input topic, or nil.
 func (d *Description) Input(topic string) *Topic {
-	return d.SameTopic(Topic{Topic: topic, Role: "source"})
+	return d.SameTopic(Topic{Topic: topic, Role: Source})
 }
 
 // Output returns the named output topic, or nil.
 func (d *Description) Output(topic string) *Topic {
-	return d.SameTopic(Topic{Topic: topic, Role: "sink"})
+	return d.SameTopic(Topic{Topic: topic, Role: Sink})
 }
 
 // InputID returns an input topic's ID, or "" if it is unknown.

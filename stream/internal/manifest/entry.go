@@ -3,15 +3,13 @@ package manifest
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/leatlog/leat/internal/plan"
 )
 
 // Entry says what a store or an output contains.
 type Entry struct {
-	// Place is `store NAME` or `topic NAME`.
-	Place string `json:"place"`
+	Place Place `json:"place"`
 	// Rebuilt is set if a rebuild has filled the place. Generation is then the deploy that adopted the rebuild, or 0 if
 	// the rebuild predates the ledger. For any other place, Generation is the deploy that added it, or 0 once all tasks
 	// have finished that deploy's backfills.
@@ -95,10 +93,7 @@ const (
 	Forgotten End = -1
 )
 
-func (e Entry) name() string { return e.Place }
-
-// Store returns the name of the entry's store, or false if the entry describes an output.
-func (e Entry) Store() (name string, ok bool) { return strings.CutPrefix(e.Place, StorePlace("")) }
+func (e Entry) name() string { return string(e.Place) }
 
 // AwaitedBackfill returns the generation whose backfills the place may still be waiting for, or 0.
 func (e Entry) AwaitedBackfill() int64 {
@@ -114,7 +109,7 @@ func (e Entry) Reads(topic, id string) bool {
 }
 
 // RecordedEntry returns a place's entry exactly as it is stored, or nil. Most callers need [Manifest.Entry].
-func (l *Ledger) RecordedEntry(place string) *Entry { return find(l.Entries, place) }
+func (l *Ledger) RecordedEntry(place Place) *Entry { return find(l.Entries, string(place)) }
 
 // Put adds or replaces an entry. Manifests are copied shallowly, so it leaves the previous slice unchanged.
 func (l *Ledger) Put(e Entry) {
@@ -125,9 +120,9 @@ func (l *Ledger) Put(e Entry) {
 
 // Entry returns what is known about a place. The program's description fills in what the ledger leaves out, so a manifest
 // without a ledger stands for an app that has always run this program.
-func (m *Manifest) Entry(place string) Entry {
+func (m *Manifest) Entry(place Place) Entry {
 	described := Entry{Place: place, MissedUntil: plan.NoTime}
-	writers := m.Where(func(o *Operator) bool { return place != "" && m.PlaceOf(o) == place })
+	writers := m.Where(func(o *Operator) bool { return place != NoPlace && m.PlaceOf(o) == place })
 	if len(writers) > 0 {
 		described = m.CompleteEntry(writers[0])
 	}
@@ -158,12 +153,12 @@ func (d *Description) CompleteEntry(o *Operator) Entry {
 // OutputEntries returns the entries of all outputs that the app has ever written.
 func (m *Manifest) OutputEntries() (entries []Entry) {
 	for _, e := range m.Entries {
-		if _, isStore := e.Store(); !isStore {
+		if _, isStore := e.Place.Store(); !isStore {
 			entries = append(entries, m.Entry(e.Place))
 		}
 	}
 	for _, o := range m.Sinks() {
-		if find(entries, m.PlaceOf(o)) == nil {
+		if find(entries, string(m.PlaceOf(o))) == nil {
 			entries = append(entries, m.CompleteEntry(o))
 		}
 	}
@@ -171,7 +166,7 @@ func (m *Manifest) OutputEntries() (entries []Entry) {
 }
 
 // Retired returns the entry of a store or an output that the app no longer writes, or nil.
-func (l *Ledger) Retired(place string) *Entry {
+func (l *Ledger) Retired(place Place) *Entry {
 	if e := l.RecordedEntry(place); e != nil && e.End != InUse {
 		return e
 	}
@@ -194,8 +189,8 @@ func (m *Manifest) LastInputs(store string) (topics []string) {
 	return topics
 }
 
-// WrittenOutputs returns the places of all outputs that the app has ever had, such as "topic totals". m may be nil.
-func (m *Manifest) WrittenOutputs() (places []string) {
+// WrittenOutputs returns the places of all outputs that the app has ever had. m may be nil.
+func (m *Manifest) WrittenOutputs() (places []Place) {
 	if m == nil {
 		return nil
 	}
@@ -208,6 +203,6 @@ func (m *Manifest) WrittenOutputs() (places []string) {
 // LeftRowsInTarget reports whether a topic belongs to a removed sink that wrote a table. Deleting such a topic tells
 // Leat that the target has been emptied, so a re-added sink would no longer be checked for stale rows.
 func (l *Ledger) LeftRowsInTarget(sinkTopic string) bool {
-	output := l.Retired("topic " + sinkTopic)
+	output := l.Retired(TopicPlace(sinkTopic))
 	return output != nil && output.Table != ""
 }

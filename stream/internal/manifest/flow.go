@@ -16,7 +16,7 @@ type Flow map[string][]string
 func (d *Description) Flow() Flow {
 	flow := Flow{}
 	for _, t := range slices.Concat(d.Topics, d.Repartitions) {
-		if t.Role == "source" || d.Repartition(t.Topic) != nil {
+		if t.Role == Source || d.Repartition(t.Topic) != nil {
 			flow[t.Topic] = nil
 		}
 	}

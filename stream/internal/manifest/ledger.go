@@ -50,7 +50,7 @@ type Ledger struct {
 	// FormerFields lists the fields that earlier programs have read from the current inputs.
 	FormerFields []FormerField `json:"former_fields,omitempty"`
 	// KeptResults has, for an output's place, the input offsets before which its rows deliberately differ from the program's results.
-	KeptResults map[string]Cut `json:"kept_results,omitempty"`
+	KeptResults map[Place]Cut `json:"kept_results,omitempty"`
 	// Renewed lists the sink topics that were deleted on purpose, as in a reset. Their targets are expected to hold
 	// records that are no longer in the cluster.
 	Renewed checkpoint.NameSet `json:"renewed,omitempty"`
@@ -110,7 +110,7 @@ type PreviousProgram struct {
 	// FailureCounts says how many records had ever failed upstream of each retired store, including those that a rebuild has made up for.
 	FailureCounts map[string]int64 `json:"failure_counts,omitempty"`
 	// Overwritten lists the outputs for which the handover has adopted collected results. The tasks may still be sending them.
-	Overwritten []string `json:"overwritten,omitempty"`
+	Overwritten []Place `json:"overwritten,omitempty"`
 	// Redriven says where the program stopped in the redrive topics that lead to the retired stores.
 	Redriven Cut `json:"redriven,omitempty"`
 	// AcceptedDuplicates lists the apps that the handover was allowed to send duplicates to. A rollback corrects the same
@@ -166,14 +166,14 @@ func (m *Manifest) Forget(exists func(topic string) bool) {
 	goneTopic := func(t Topic) bool { return !exists(t.Topic) }
 	for _, topic := range slices.DeleteFunc(m.SinkTopics(), exists) {
 		m.Renew(topic)
-		m.Entries = slices.DeleteFunc(m.Entries, func(e Entry) bool { return e.Place == "topic "+topic && e.End != InUse })
+		m.Entries = slices.DeleteFunc(m.Entries, func(e Entry) bool { return e.Place == TopicPlace(topic) && e.End != InUse })
 	}
 	m.Stores = slices.DeleteFunc(m.Stores, gone)
 	m.RetiredStores = slices.DeleteFunc(m.RetiredStores, gone)
 	m.Repartitions = slices.DeleteFunc(m.Repartitions, goneTopic)
 	m.RetiredRepartitions = slices.DeleteFunc(m.RetiredRepartitions, goneTopic)
 	m.Entries = slices.DeleteFunc(m.Entries, func(e Entry) bool {
-		store, isStore := e.Store()
+		store, isStore := e.Place.Store()
 		return isStore && m.AnyStore(store) == nil
 	})
 }
@@ -206,7 +206,9 @@ func (m *Manifest) Rebuilds() map[string]string {
 	if m == nil {
 		return ids
 	}
-	maps.Copy(ids, m.Collected)
+	for place, id := range m.Collected {
+		ids[string(place)] = id
+	}
 	for _, s := range slices.Concat(m.RetiredStores, m.Stores) {
 		if s.Rebuild != "" {
 			ids[s.Name] = s.Rebuild

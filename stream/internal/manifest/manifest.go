@@ -210,7 +210,7 @@ func (m *Manifest) String() string {
 		return key + " -> " + value
 	}
 	for _, t := range m.Topics {
-		line(t.Role, t.Topic, formats(t.Key, t.Value), t.Partitions)
+		line(string(t.Role), t.Topic, formats(t.Key, t.Value), t.Partitions)
 	}
 	topics := func(what string, list []Topic) {
 		for _, t := range list {

@@ -96,8 +96,8 @@ func TestManifestWithDanglingReferencesIsMalformed(t *testing.T) {
 	top := topology.New()
 	top.From(in).GroupByKey().Count("counts").To(counts)
 	for name, edit := range map[string]func(*manifest.Manifest){
-		"an input":    func(m *manifest.Manifest) { m.Topics = slices.DeleteFunc(m.Topics, hasRole("source")) },
-		"an output":   func(m *manifest.Manifest) { m.Topics = slices.DeleteFunc(m.Topics, hasRole("sink")) },
+		"an input":    func(m *manifest.Manifest) { m.Topics = slices.DeleteFunc(m.Topics, hasRole(manifest.Source)) },
+		"an output":   func(m *manifest.Manifest) { m.Topics = slices.DeleteFunc(m.Topics, hasRole(manifest.Sink)) },
 		"an operator": func(m *manifest.Manifest) { m.Operators[0].Inputs = []string{"unknown"} },
 	} {
 		m := manifestOf(t, top)
@@ -112,6 +112,6 @@ func TestManifestWithDanglingReferencesIsMalformed(t *testing.T) {
 	}
 }
 
-func hasRole(role string) func(manifest.Topic) bool {
+func hasRole(role manifest.Role) func(manifest.Topic) bool {
 	return func(t manifest.Topic) bool { return t.Role == role }
 }

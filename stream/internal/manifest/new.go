@@ -29,7 +29,7 @@ func New(p *plan.Physical, app string, partitions map[string]int32) *Manifest {
 			if slices.ContainsFunc(s.Sinks, func(sink plan.Sink) bool { return sink.DeadLetter }) {
 				m.Redrives = append(m.Redrives, source.FullName(app))
 			}
-			d.addTopic(source.Topic, source.Operator, "source", partitions)
+			d.addTopic(source.Topic, source.Operator, Source, partitions)
 			if !source.Internal { // a topology reads each topic once, so addTopic has added it
 				input := &m.Topics[len(m.Topics)-1]
 				input.Fields = fieldsOf(p.Decoded[source.Name])
@@ -46,13 +46,13 @@ func New(p *plan.Physical, app string, partitions map[string]int32) *Manifest {
 			}
 		}
 		for _, sink := range s.Sinks {
-			d.addTopic(sink.Topic, sink.Operator, "sink", partitions)
+			d.addTopic(sink.Topic, sink.Operator, Sink, partitions)
 		}
 		d.addOperators(s, positions)
 		d.addStores(s, partitions)
 	}
 	slices.SortStableFunc(m.Topics, func(a, b Topic) int {
-		return strings.Compare(a.Topic+" "+a.Role, b.Topic+" "+b.Role)
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Role, b.Role))
 	})
 	slices.SortStableFunc(m.Operators, byName)
 	m.Declared = slices.DeleteFunc(slices.Sorted(maps.Keys(p.Declared)), m.Uses)
@@ -65,7 +65,7 @@ func New(p *plan.Physical, app string, partitions map[string]int32) *Manifest {
 // draft is a [Description] that is still being built or edited, and whose lists nothing else refers to.
 type draft struct{ *Description }
 
-func (d draft) addTopic(t plan.Topic, operator, role string, partitions map[string]int32) {
+func (d draft) addTopic(t plan.Topic, operator string, role Role, partitions map[string]int32) {
 	topic := Topic{
 		Topic: t.FullName(d.App), Operator: operator, Role: role, Key: t.KeyFormat, Value: t.ValueFormat, Partitions: t.Partitions,
 		Partials: t.Partials, Combined: t.Combined, Types: t.Types,
@@ -81,7 +81,7 @@ func (d draft) addTopic(t plan.Topic, operator, role string, partitions map[stri
 		list = &d.Repartitions
 	case t.Internal:
 		list = &d.Repartitions
-		topic.Role = ""
+		topic.Role = Repartition
 		topic.Operator = strings.TrimSuffix(operator, repartitionSuffix)
 	}
 	same := func(other Topic) bool { return other.Topic == topic.Topic && other.Role == topic.Role }
@@ -166,8 +166,8 @@ func (m *Manifest) NoteVersions() {
 func (m *Manifest) NoteCollected(rebuilds map[string]string) {
 	m.Collected = nil
 	for _, sink := range m.Sinks() {
-		if place := m.PlaceOf(sink); rebuilds[place] != "" {
-			m.Collected = merged(m.Collected, map[string]string{place: rebuilds[place]})
+		if place := m.PlaceOf(sink); rebuilds[string(place)] != "" {
+			m.Collected = merged(m.Collected, map[Place]string{place: rebuilds[string(place)]})
 		}
 	}
 }

@@ -81,12 +81,12 @@ func (d *Description) Outputs() (outputs []string) {
 		writesAgain := func(o Operator) bool { // a topic can have more writers than t.Operator
 			return (o.Name == t.Operator || (o.Role == prop.Sink && o.Topic == t.Topic)) && len(d.inputsReadAgain(o.Name)) > 0
 		}
-		if t.Role == "sink" && slices.ContainsFunc(d.Operators, writesAgain) {
+		if t.Role == Sink && slices.ContainsFunc(d.Operators, writesAgain) {
 			outputs = append(outputs, "topic "+t.Topic)
 		}
 	}
 	for _, t := range d.Repartitions {
-		if t.Role == "sink" {
+		if t.Role == Sink {
 			outputs = append(outputs, "sink "+t.Operator)
 		}
 	}

@@ -71,7 +71,7 @@ func (d *Description) Resources() (all []Resource) {
 		switch {
 		case t.HoldsDeadLetters():
 			add(deadLetters, t.Topic)
-		case t.Role == "sink":
+		case t.Role == Sink:
 			add(Outputs, t.Topic)
 		case entityinfo.IsEventTopic(t.Topic, t.Value):
 			add(catalogs, entityinfo.CatalogOf(t.Topic))

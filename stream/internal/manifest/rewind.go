@@ -84,7 +84,7 @@ func (m *Manifest) Replace(later *Manifest) {
 // KeepStores takes over a later ledger's entries for the stores that a restore doesn't rewind.
 func (l *Ledger) KeepStores(later *Ledger, isKept func(store string) bool) {
 	for _, e := range later.Entries {
-		if store, isStore := e.Store(); isStore && isKept(store) {
+		if store, isStore := e.Place.Store(); isStore && isKept(store) {
 			if e.End == AtLastCut { // that cut belongs to the later ledger
 				e.End = Forgotten
 			}

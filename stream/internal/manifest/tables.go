@@ -52,7 +52,7 @@ func (d *Description) RowsOf(names []string) string {
 }
 
 // TablesBefore describes each table whose updates reach an output, either directly or through stream operators.
-func (d *Description) TablesBefore(place string) (tables []string) {
+func (d *Description) TablesBefore(place Place) (tables []string) {
 	endsStream := func(o *Operator) bool { return o.Emits == prop.Updates || o.HasState() }
 	for _, o := range d.SendersUntil(NamesOf(d.SinksOf(place)), endsStream) {
 		if o.Emits == prop.Updates {
@@ -92,7 +92,7 @@ func (d *Description) writesUpdates(sink *Operator) bool {
 }
 
 // SoleTable returns the store whose rows an output receives, or "" if there isn't exactly one.
-func (d *Description) SoleTable(place string) string {
+func (d *Description) SoleTable(place Place) string {
 	sinks := slices.DeleteFunc(d.SinksOf(place), func(sink *Operator) bool { return !d.writesUpdates(sink) })
 	nearest := d.SendersUntil(NamesOf(sinks), func(o *Operator) bool { return o.Role != prop.Sink && o.HasState() })
 	tables := slices.DeleteFunc(nearest, func(o *Operator) bool { return !o.updatesRows() })
@@ -103,7 +103,7 @@ func (d *Description) SoleTable(place string) string {
 }
 
 // TableOf returns the [Entry.Table] for one of the program's outputs.
-func (d *Description) TableOf(place string) string {
+func (d *Description) TableOf(place Place) string {
 	if len(d.TablesBefore(place)) == 0 {
 		return ""
 	}

@@ -13,8 +13,7 @@ import (
 type Topic struct {
 	Topic    string `json:"topic"`
 	Operator string `json:"operator"`
-	// Role is "source" or "sink", or "" for a repartition topic.
-	Role string `json:"role,omitempty"`
+	Role     Role   `json:"role,omitempty"`
 	// Key and Value are the names of the serdes.
 	Key   string `json:"key,omitempty"`
 	Value string `json:"value,omitempty"`
@@ -57,8 +56,22 @@ type Topic struct {
 	Formats []FeedFormat `json:"-"`
 }
 
+// Role says what an app does with a topic. If the app both reads and writes a topic that it doesn't own, the topic is listed twice.
+type Role string
+
+// The roles. Their values are stored.
+const (
+	// Source is an input.
+	Source Role = "source"
+	// Sink is an output in [Description.Topics]. In [Description.Repartitions], it is the topic that buffers the records for an
+	// external target.
+	Sink Role = "sink"
+	// Repartition is a topic between two sub-topologies.
+	Repartition Role = ""
+)
+
 // HoldsDeadLetters reports whether the app writes dead letters to the topic. All other outputs have a serde.
-func (t Topic) HoldsDeadLetters() bool { return t.Role == "sink" && t.Value == "" }
+func (t Topic) HoldsDeadLetters() bool { return t.Role == Sink && t.Value == "" }
 
 // topicsWhere returns the names of the topics that match.
 func topicsWhere(topics []Topic, matches func(Topic) bool) (names []string) {

@@ -10,12 +10,12 @@ import (
 
 // InputTopics returns the names of the inputs.
 func (d *Description) InputTopics() []string {
-	return topicsWhere(d.Topics, func(t Topic) bool { return t.Role == "source" })
+	return topicsWhere(d.Topics, func(t Topic) bool { return t.Role == Source })
 }
 
 // ReadTopics returns the names of the inputs and the repartition topics.
 func (d *Description) ReadTopics() []string {
-	return topicsWhere(slices.Concat(d.Topics, d.Repartitions), func(t Topic) bool { return t.Role != "sink" })
+	return topicsWhere(slices.Concat(d.Topics, d.Repartitions), func(t Topic) bool { return t.Role != Sink })
 }
 
 // DeadLetterTopics returns the names of the outputs that receive dead letters.
@@ -27,7 +27,7 @@ func (d *Description) DeadLetterTopics() []string {
 func (d *Description) RedriveTopics() (topics []string) {
 	hasLetters := slices.ContainsFunc(d.Topics, Topic.HoldsDeadLetters)
 	for _, t := range slices.Concat(d.Topics, d.Repartitions) {
-		if t.Role != "sink" && hasLetters {
+		if t.Role != Sink && hasLetters {
 			topics = append(topics, plan.RedriveTopic(d.App, t.Topic))
 		}
 	}
@@ -43,7 +43,7 @@ func (d *Description) PureOutputs() []string {
 
 // SinkTopics returns the topics of the sinks, including the retired ones.
 func (m *Manifest) SinkTopics() []string {
-	return topicsWhere(slices.Concat(m.Repartitions, m.RetiredRepartitions), func(t Topic) bool { return t.Role == "sink" })
+	return topicsWhere(slices.Concat(m.Repartitions, m.RetiredRepartitions), func(t Topic) bool { return t.Role == Sink })
 }
 
 // InternalTopics returns the sorted names of the internal topics, including retired ones but excluding permanent stores'

@@ -93,7 +93,7 @@ func (t *IDs) RanWith(old *manifest.Manifest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, topic := range old.Topics {
-		if topic.Role != "source" {
+		if topic.Role != manifest.Source {
 			continue
 		}
 		id, err := base64.RawURLEncoding.DecodeString(topic.ID)

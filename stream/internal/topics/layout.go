@@ -168,7 +168,7 @@ func (set *Set) keepSinkPartitions(ctx context.Context, counts map[string]int32)
 		return err
 	}
 	for _, t := range recorded.Repartitions {
-		if t.Role == "sink" && counts[t.Topic] > t.Partitions {
+		if t.Role == manifest.Sink && counts[t.Topic] > t.Partitions {
 			counts[t.Topic] = t.Partitions
 		}
 	}

@@ -152,8 +152,8 @@ func (s *Snapshot) Drained(m *manifest.Manifest) (waiting []manifest.WaitingPlac
 // work.
 func (s *Snapshot) readsNoMore(m *manifest.Manifest) bool {
 	return !slices.ContainsFunc(slices.Concat(m.Topics, m.Repartitions), func(t manifest.Topic) bool {
-		return t.Role != "sink" && slices.ContainsFunc(s.Topics[t.Topic], func(p Partition) bool {
-			return p.Calling != 0 || (t.Role == "source" && (p.End == Unknown || p.Behind(p.End)))
+		return t.Role != manifest.Sink && slices.ContainsFunc(s.Topics[t.Topic], func(p Partition) bool {
+			return p.Calling != 0 || (t.Role == manifest.Source && (p.End == Unknown || p.Behind(p.End)))
 		})
 	})
 }

@@ -290,7 +290,9 @@ func (c *comparison) setsAside(p manifest.WaitingPlace) bool {
 		return false
 	}
 	holdsNothing := p.Store != nil && p.Store.Holds == prop.HoldsNothing
-	remains := func(o *manifest.Operator) bool { return c.old.PlaceOf(o) != "" && c.new.HasPlace(c.old.PlaceOf(o)) }
+	remains := func(o *manifest.Operator) bool {
+		return c.old.PlaceOf(o) != manifest.NoPlace && c.new.HasPlace(c.old.PlaceOf(o))
+	}
 	return holdsNothing || !slices.ContainsFunc(c.old.WithStores(passageOf(c.old, p).downstream()), remains)
 }
 
@@ -334,7 +336,7 @@ func (c *comparison) seeds(replayed []*manifest.Operator) Seeds {
 	seeds.Fills = c.fillsFromCopies()
 	refilled := c.storesWith(Refill) // these need rows, but no earlier input
 	beginEmpty := slices.DeleteFunc(slices.Clone(replayed), func(o *manifest.Operator) bool {
-		return c.new.PlaceOf(o) == "" || c.isSeeded(o) || slices.Contains(refilled, o)
+		return c.new.PlaceOf(o) == manifest.NoPlace || c.isSeeded(o) || slices.Contains(refilled, o)
 	})
 	readInFull := manifest.SourceTopics(c.new.Walk(manifest.NamesOf(beginEmpty), c.new.Dependencies))
 	for _, topic := range manifest.SourceTopics(replayed) {

@@ -34,7 +34,7 @@ func needsCollector(m *manifest.Manifest, sink *manifest.Operator) bool {
 }
 
 // feedersOf returns the operators that write an output, and all that feed them.
-func feedersOf(m *manifest.Manifest, place string) []*manifest.Operator {
+func feedersOf(m *manifest.Manifest, place manifest.Place) []*manifest.Operator {
 	return m.Walk(manifest.NamesOf(m.SinksOf(place)), m.Feeders)
 }
 
@@ -234,7 +234,7 @@ func (c *comparison) checkLatestRetained(sink *manifest.Operator) obstacle {
 }
 
 // filtersBefore returns the filters whose records reach an output through nothing but stateless steps, repartitions and Distincts.
-func filtersBefore(m *manifest.Manifest, place string) (filters []*manifest.Operator) {
+func filtersBefore(m *manifest.Manifest, place manifest.Place) (filters []*manifest.Operator) {
 	endsPath := func(o *manifest.Operator) bool {
 		isStatelessStep := o.Role == prop.Step && o.State == prop.Stateless
 		return !isStatelessStep && o.Role != prop.Repartition && o.Past != prop.OwnResults

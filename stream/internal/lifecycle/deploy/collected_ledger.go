@@ -26,7 +26,7 @@ func (c *Change) collects(sink *manifest.Operator) bool {
 func collectorStore(m *manifest.Manifest, sink *manifest.Operator) manifest.Store {
 	id := m.Collected[m.PlaceOf(sink)]
 	s := manifest.Store{
-		Name:     fmt.Sprintf("results.%08x", crc32.ChecksumIEEE([]byte(m.PlaceOf(sink)+id))),
+		Name:     fmt.Sprintf("results.%08x", crc32.ChecksumIEEE([]byte(string(m.PlaceOf(sink))+id))),
 		Operator: sink.Name, KindLabel: sink.KindLabel, Holds: prop.HoldsNothing, Kind: state.KeyValue.String(),
 		Layout: plan.CollectedFormat, Key: plan.CollectedFormat, Value: plan.CollectedFormat, Rebuild: id,
 	}
@@ -45,7 +45,7 @@ func collectorStore(m *manifest.Manifest, sink *manifest.Operator) manifest.Stor
 // addCollectors adds the collected outputs to a rebuild, and returns the names of their sinks.
 func (c *comparison) addCollectors(r *Rebuild) (sinks []string) {
 	for _, sink := range c.collectedSinks() {
-		c.new.Collected = merged(c.new.Collected, map[string]string{c.new.PlaceOf(sink): r.ID})
+		c.new.Collected = merged(c.new.Collected, map[manifest.Place]string{c.new.PlaceOf(sink): r.ID})
 		filters, _ := c.fixedFilters(sink)
 		r.Collectors = append(r.Collectors, plan.Collector{Sink: sink.Name, Store: collectorStore(c.new, sink).Name, Filters: filters})
 		sinks = append(sinks, sink.Name)
@@ -105,7 +105,7 @@ func collectedBackfill(c manifest.Correction, m *manifest.Manifest) (plan.Backfi
 		return plan.Backfill{}, false
 	}
 	return plan.Backfill{
-		Generation: c.Generation, Store: s.Name, Corrects: c.Output, Receivers: map[string]bool{sinks[0].Name: true},
+		Generation: c.Generation, Store: s.Name, Corrects: string(c.Output), Receivers: map[string]bool{sinks[0].Name: true},
 		Previous:  &state.Spec{Name: s.Name, Rebuild: s.Rebuild},
 		Collected: &plan.Collected{Sink: sinks[0].Name, Partitions: s.Partitions}, AwaitsInput: awaitsInput(m, c.Generation),
 	}, true
@@ -164,7 +164,7 @@ func (c *comparison) countLostBefore(sink *manifest.Operator, rebuilt Commits) i
 func withhold(m *manifest.Manifest, store string) {
 	i := slices.IndexFunc(m.Corrections, func(c manifest.Correction) bool { return c.Store == store })
 	if p := m.Previous; p != nil {
-		p.Overwritten = slices.DeleteFunc(p.Overwritten, func(place string) bool { return place == m.Corrections[i].Output })
+		p.Overwritten = slices.DeleteFunc(p.Overwritten, func(place manifest.Place) bool { return place == m.Corrections[i].Output })
 	}
 	m.Corrections = slices.Delete(m.Corrections, i, i+1)
 }

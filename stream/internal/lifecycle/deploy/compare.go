@@ -188,7 +188,7 @@ func (c *comparison) repartitions() {
 			compare(topicContents(was, &now), contents{now.Key, now.Value, now.Types})
 		switch d := c.partitions(name, now.Topic, was, &now); {
 		case d == nil:
-		case now.Role == "sink": // there is no state downstream, but a key's new records could overtake those waiting in its old partition
+		case now.Role == manifest.Sink: // there is no state downstream, but a key's new records could overtake those waiting in its old partition
 			d.forgetsWaiting = true
 			d.needsManualDrain = true
 		default:
@@ -206,13 +206,13 @@ func (c *comparison) repartitions() {
 		}
 		if now == nil {
 			rename := "keep its previous name with Formerly"
-			if was.Role == "sink" {
+			if was.Role == manifest.Sink {
 				rename = "keep its previous name"
 			}
 			d := c.add(Orphaned, was.Operator, was.Topic,
 				internalName(was)+" is not used any more",
 				"if the operator was renamed, "+rename+"; otherwise "+c.pruneAdvice(was.Topic))
-			d.isRoutine = was.Role != "sink"
+			d.isRoutine = was.Role != manifest.Sink
 			d.Dropped = slices.Contains(c.new.Dropped, was.Operator) || c.setsAside(manifest.WaitingPlace{Topic: was.Topic})
 		}
 	}
@@ -220,7 +220,7 @@ func (c *comparison) repartitions() {
 
 // internalName returns a description such as "repartition topic shop-by-city-repartition".
 func internalName(t manifest.Topic) string {
-	return cmp.Or(t.Role, "repartition") + " topic " + t.Topic
+	return string(cmp.Or(t.Role, "repartition")) + " topic " + t.Topic
 }
 
 // partitions adds and returns a difference if a topic's partition count is known to have changed.
@@ -233,7 +233,7 @@ func (c *comparison) partitions(name, internal string, was, now *manifest.Topic)
 
 // topics compares the input and output topics. They aren't part of the app's state, so almost any change is allowed.
 func (c *comparison) topics() {
-	verb := map[string]string{"source": "read", "sink": "written"}
+	verb := map[manifest.Role]string{manifest.Source: "read", manifest.Sink: "written"}
 	for _, now := range c.new.Topics {
 		if was := c.old.SameTopic(now); was != nil {
 			c.changed(Safe, now.Operator, "", "topic "+now.Topic+": the serde of its keys", was.Key, now.Key, "")
@@ -241,7 +241,7 @@ func (c *comparison) topics() {
 			c.partitions("topic "+now.Topic, "", was, &now)
 		} else {
 			what := fmt.Sprintf("topic %s is now %s", now.Topic, verb[now.Role])
-			if now.Role == "source" && c.hasRead(now.Topic) {
+			if now.Role == manifest.Source && c.hasRead(now.Topic) {
 				what += ", resuming where an earlier program stopped"
 			}
 			c.add(New, now.Operator, "", what, "")

@@ -15,7 +15,7 @@ import (
 func awaitsFirstCommit(m *manifest.Manifest, commits Commits) bool {
 	var generation int64
 	for _, e := range m.Entries {
-		if _, isStore := e.Store(); isStore && e.Rebuilt != manifest.NotRebuilt {
+		if _, isStore := e.Place.Store(); isStore && e.Rebuilt != manifest.NotRebuilt {
 			generation = max(generation, e.Generation)
 		}
 	}
@@ -159,7 +159,7 @@ func correctionBackfill(c manifest.Correction, m *manifest.Manifest) (plan.Backf
 	if c.IsCollected {
 		return collectedBackfill(c, m)
 	}
-	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: c.Output, AwaitsInput: awaitsInput(m, c.Generation), Receivers: map[string]bool{}}
+	b := plan.Backfill{Generation: c.Generation, Store: c.Store, Corrects: string(c.Output), AwaitsInput: awaitsInput(m, c.Generation), Receivers: map[string]bool{}}
 	s := m.Store(c.Store)
 	if s == nil || c.IsUnassigned() {
 		return b, false

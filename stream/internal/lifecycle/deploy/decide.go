@@ -260,7 +260,7 @@ func (c *comparison) hasSomethingToLose(o *manifest.Operator) bool {
 	partners := beginTogether(c.new, o)
 	wouldNotice := func(later *manifest.Operator) bool {
 		place := c.new.PlaceOf(later)
-		return place != "" && c.old.HasPlace(place) && !slices.Contains(partners, later)
+		return place != manifest.NoPlace && c.old.HasPlace(place) && !slices.Contains(partners, later)
 	}
 	isRefilledUnseen := c.new.CanBeFilled(o) && !slices.ContainsFunc(c.new.Behind(o.Name), wouldNotice)
 	return !o.OnlyHolds() && !isRefilledUnseen

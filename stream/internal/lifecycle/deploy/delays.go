@@ -27,7 +27,7 @@ func (c *comparison) delayedOutputs() {
 
 // waitingBefore names the operators in which an output's results wait for the watermark. They either hold results until an
 // event time, or need their input in order and follow an operator that emits by event time.
-func waitingBefore(m *manifest.Manifest, place string) (names []string) {
+func waitingBefore(m *manifest.Manifest, place manifest.Place) (names []string) {
 	emitsByEventTime := func(o *manifest.Operator) bool {
 		expires := o.Time == prop.TaskTime && o.Clock == prop.NoClock
 		return o.Final() || o.Time == prop.EventTimers || expires

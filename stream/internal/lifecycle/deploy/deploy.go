@@ -34,7 +34,7 @@ func (c *Change) isAdded(o *manifest.Operator) bool {
 		return (c.old.AnyStore(o.Store) == nil || c.discardsRows(o.Store)) && !c.isRebuilt(o.Store)
 	}
 	switch place := c.new.PlaceOf(o); {
-	case place == "", c.previousTable(place) != nil, c.catchUp(o) != nil, c.resumesAppending(o):
+	case place == manifest.NoPlace, c.previousTable(place) != nil, c.catchUp(o) != nil, c.resumesAppending(o):
 		return false
 	case !c.old.HasPlace(place):
 		return !o.WithHistory
@@ -123,9 +123,9 @@ func Deployment(m *manifest.Manifest) *plan.Deployment {
 			d.Backfills = append(d.Backfills, b)
 		}
 	}
-	added := map[string]int64{}
+	added := map[manifest.Place]int64{}
 	for _, e := range m.Entries {
-		store, isStore := e.Store()
+		store, isStore := e.Place.Store()
 		if isStore && e.Rebuilt != manifest.NotRebuilt {
 			d.RebuiltIn[store] = max(e.Generation, plan.FirstGeneration)
 		}
@@ -185,7 +185,7 @@ func backfillsOf(m *manifest.Manifest, generation int64, added func(*manifest.Op
 				// records.
 				isNew, isOld := false, false
 				for _, later := range m.Reached(o.Name, func(o *manifest.Operator) bool { return o.Store != "" && !o.OnlyHolds() && added(o) >= generation }) {
-					if isResent := later.Output.WindowsOf == s.Name; m.PlaceOf(later) != "" && !isResent {
+					if isResent := later.Output.WindowsOf == s.Name; m.PlaceOf(later) != manifest.NoPlace && !isResent {
 						isNew, isOld = isNew || (added(later) == generation && later.Past != prop.InWindows), isOld || added(later) < generation
 					}
 				}
@@ -229,7 +229,7 @@ func newBehindRows(m *manifest.Manifest, table string, isNew func(*manifest.Oper
 	for _, o := range m.Receivers(table) {
 		if o.PassesRows() || o.Role == prop.Repartition {
 			names = append(names, newBehindRows(m, o.Name, isNew)...)
-		} else if m.PlaceOf(o) != "" && isNew(o) {
+		} else if m.PlaceOf(o) != manifest.NoPlace && isNew(o) {
 			names = append(names, o.Name)
 		}
 	}

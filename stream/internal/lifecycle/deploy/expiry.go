@@ -37,7 +37,7 @@ func (c *Change) expiredIn(table *manifest.Operator) (renamed *manifest.Store) {
 		return nil
 	}
 	readers := c.new.PlacesOf(c.new.WithStores(c.new.Behind(table.Name)))
-	isReader := func(place string) bool { return place != "" && slices.Contains(readers, place) }
+	isReader := func(place manifest.Place) bool { return place != manifest.NoPlace && slices.Contains(readers, place) }
 	for _, was := range c.old.StoreOperators() {
 		switch {
 		case !emitsExpiry(was):

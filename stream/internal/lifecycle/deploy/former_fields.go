@@ -20,7 +20,7 @@ func (c *Change) formerFields(commits Commits) []manifest.FormerField {
 	}
 	return slices.DeleteFunc(fields, func(f manifest.FormerField) bool {
 		now := c.new.Input(f.Topic)
-		return now == nil || slices.Contains(now.Fields, f.Name) || c.isRecreated(f.Topic, "source")
+		return now == nil || slices.Contains(now.Fields, f.Name) || c.isRecreated(f.Topic, manifest.Source)
 	})
 }
 

@@ -43,7 +43,7 @@ func Gaps(m *manifest.Manifest, losses map[string]Loss) (gaps []Gap) {
 		}
 		for _, o := range m.Operators {
 			switch {
-			case m.PlaceOf(&o) == "":
+			case m.PlaceOf(&o) == manifest.NoPlace:
 			case truncated[o.Name]:
 				gaps = append(gaps, Gap{o.Name, o.Store, topic, "topic " + topic + " has lost its oldest records"})
 			case compacted[o.Name]:

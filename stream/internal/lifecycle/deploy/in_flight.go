@@ -198,11 +198,11 @@ func (r route) keptReaders(p passage) []*manifest.Operator {
 }
 
 // isKept reports whether both programs have a store or an output, and the deploy doesn't replace its contents.
-func (c *Change) isKept(place string) bool {
-	if place == "" || !c.old.HasPlace(place) || !c.new.HasPlace(place) {
+func (c *Change) isKept(place manifest.Place) bool {
+	if place == manifest.NoPlace || !c.old.HasPlace(place) || !c.new.HasPlace(place) {
 		return false
 	}
-	if store, isStore := strings.CutPrefix(place, "store "); isStore {
+	if store, isStore := place.Store(); isStore {
 		return !c.discardsRows(store)
 	}
 	takesRecords := func(o manifest.Operator) bool { return c.new.PlaceOf(&o) == place && needsEveryUpdate(c.new, &o) }
@@ -298,7 +298,7 @@ func (r route) checkReaders() obstacle {
 	if r.was.operators == nil {
 		return obstacle{}
 	}
-	isKeptOrRepartition := func(place string) bool { return slices.Contains(after, place) || !r.new.HasPlace(place) }
+	isKeptOrRepartition := func(place manifest.Place) bool { return slices.Contains(after, place) || !r.new.HasPlace(place) }
 	if found := r.now.checkRoutes(r.was, isKeptOrRepartition); found.why != "" {
 		return found
 	}

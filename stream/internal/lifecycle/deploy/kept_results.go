@@ -12,7 +12,7 @@ import (
 // collecting their results needs consent until retention has deleted the older records.
 
 // keptResults returns [manifest.Ledger.KeptResults] as it is after the deploy.
-func (s *Succession) keptResults() (kept map[string]manifest.Cut) {
+func (s *Succession) keptResults() (kept map[manifest.Place]manifest.Cut) {
 	for _, sink := range s.new.Sinks() {
 		place := s.new.PlaceOf(sink)
 		until := s.old.KeptResults[place]
@@ -20,7 +20,7 @@ func (s *Succession) keptResults() (kept map[string]manifest.Cut) {
 			until = s.commits.cut(s.new.InputsFeeding(sink)...)
 		}
 		if len(until) > 0 && !s.collects(sink) {
-			kept = merged(kept, map[string]manifest.Cut{place: until})
+			kept = merged(kept, map[manifest.Place]manifest.Cut{place: until})
 		}
 	}
 	return kept

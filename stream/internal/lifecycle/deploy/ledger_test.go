@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/topology/serde"
 )
 
-func entryOf(t *testing.T, m *manifest.Manifest, place string) manifest.Entry {
+func entryOf(t *testing.T, m *manifest.Manifest, place manifest.Place) manifest.Entry {
 	t.Helper()
 	i := slices.IndexFunc(m.Entries, func(e manifest.Entry) bool { return e.Place == place })
 	if i < 0 {
@@ -130,7 +130,7 @@ func TestLedgerKeepsAReplacedStoreUntilItIsPruned(t *testing.T) {
 	h.read("in", 20)
 	h.deploy(job{inputs: "in", version: 2})
 	m := h.manifest
-	end := entryOf(t, m, "store "+m.RetiredStores[0].Name).End
+	end := entryOf(t, m, manifest.StorePlace(m.RetiredStores[0].Name)).End
 	if !reflect.DeepEqual(m.Ledger, before) || end != manifest.AtLastCut || !reflect.DeepEqual(m.LastCut, manifest.Cut{"in": {10}}) {
 		t.Fatalf("after a restart, the ledger is %+v", m.Ledger)
 	}

@@ -24,7 +24,7 @@ func (c *comparison) ignoredLoadFirst() {
 // addsLoadFirst reports whether the deploy adds LoadFirst to one of the previous program's inputs.
 func (c *Change) addsLoadFirst(input manifest.Topic) bool {
 	was := c.old.SameTopic(input)
-	return input.LoadFirst && was != nil && !was.LoadFirst && !c.isRecreated(input.Topic, "source")
+	return input.LoadFirst && was != nil && !was.LoadFirst && !c.isRecreated(input.Topic, manifest.Source)
 }
 
 // wasReadInTimeOrder reports whether the app has processed records from an input without loading any of them first. If

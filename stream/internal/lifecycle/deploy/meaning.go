@@ -69,7 +69,7 @@ func feedOf(m *manifest.Manifest, names ...string) (f feed) {
 }
 
 // tablesIn describes each table that the plan writes directly to an output.
-func tablesIn(m *manifest.Manifest, place string) (tables []string) {
+func tablesIn(m *manifest.Manifest, place manifest.Place) (tables []string) {
 	for i := range m.Operators {
 		if o := &m.Operators[i]; o.Role == prop.Sink && m.PlaceOf(o) == place && len(o.Inputs) > 0 {
 			if updates := m.Operator(o.Inputs[0]); updates != nil && updates.Emits == prop.Updates && m.RowsOf(updates.Senders()) != "" {

@@ -101,8 +101,8 @@ func UndeleteAdvice(topic string) string {
 // grownInput returns the choices for a store whose partition count has changed.
 func (c *Change) grownInput(was, now *manifest.Store) (choices []Choice) {
 	for _, t := range c.new.Topics {
-		if t.Role == "source" && slices.Contains(now.Sources, t.Topic) && t.Partitions == now.Partitions {
-			if c.isRecreated(t.Topic, "source") && c.old.ReadsUsersTopic(t.Topic) {
+		if t.Role == manifest.Source && slices.Contains(now.Sources, t.Topic) && t.Partitions == now.Partitions {
+			if c.isRecreated(t.Topic, manifest.Source) && c.old.ReadsUsersTopic(t.Topic) {
 				choices = append(choices, Manual("%s", UndeleteAdvice(t.Topic)).Keeping())
 			}
 			advice := NewMorePartitions(c.new, t.Topic, was.Partitions, now.Partitions).Afterwards()

@@ -67,7 +67,7 @@ func (c *comparison) movedOperators() {
 			continue
 		}
 		c.addedLookups(p, was, now)
-		found := cmp.Or(now.checkRoutes(was, func(string) bool { return true }), checkSides(was.nearestFunctions(c.new), now.nearestFunctions(c.old)))
+		found := cmp.Or(now.checkRoutes(was, func(manifest.Place) bool { return true }), checkSides(was.nearestFunctions(c.new), now.nearestFunctions(c.old)))
 		if found.why != "" {
 			c.needsEmpty(p, now.operators[0].Name, found)
 		}
@@ -120,7 +120,7 @@ func (c *comparison) needsEmpty(p manifest.WaitingPlace, operator string, o obst
 //
 // It counts the paths through the passage and the paths around it. Adding or removing a branch changes only one count, while
 // a move changes both.
-func (p passage) checkRoutes(was passage, matters func(place string) bool) obstacle {
+func (p passage) checkRoutes(was passage, matters func(place manifest.Place) bool) obstacle {
 	for _, topic := range was.inputs() {
 		if !p.aggregates() && !slices.Contains(p.inputs(), topic) && lacks(placesFedBy(was.Manifest, topic), placesFedBy(p.Manifest, topic)) {
 			return because("the records of topic %s now take a different route, which the waiting records would miss", topic).
@@ -142,7 +142,7 @@ func (p passage) checkRoutes(was passage, matters func(place string) bool) obsta
 }
 
 // placesFedBy returns the stores and topics that the records of an input topic reach.
-func placesFedBy(m *manifest.Manifest, topic string) (places []string) {
+func placesFedBy(m *manifest.Manifest, topic string) (places []manifest.Place) {
 	for _, source := range m.SourcesOf(topic) {
 		places = append(places, placesBehind(m, source.Name)...)
 	}
@@ -150,19 +150,19 @@ func placesFedBy(m *manifest.Manifest, topic string) (places []string) {
 }
 
 // placesBehind returns the stores and topics that belong to an operator or to any operator downstream of it.
-func placesBehind(m *manifest.Manifest, operator string) (places []string) {
+func placesBehind(m *manifest.Manifest, operator string) (places []manifest.Place) {
 	for _, o := range m.WithStores(m.Behind(operator)) {
-		if place := durablePlace(m, o); place != "" {
+		if place := durablePlace(m, o); place != manifest.NoPlace {
 			places = append(places, place)
 		}
 	}
 	return places
 }
 
-// durablePlace identifies an operator's store, output or repartition topic, or returns "" if it has none.
-func durablePlace(m *manifest.Manifest, o *manifest.Operator) string {
+// durablePlace identifies an operator's store, output or repartition topic, or returns [manifest.NoPlace].
+func durablePlace(m *manifest.Manifest, o *manifest.Operator) manifest.Place {
 	if o.Role == prop.Repartition {
-		return "topic " + m.TopicOf(*o)
+		return manifest.TopicPlace(m.TopicOf(*o))
 	}
 	return m.PlaceOf(o)
 }
@@ -175,7 +175,7 @@ func (a pathCount) plus(b pathCount) pathCount {
 }
 
 // paths counts the paths from the given input topics to every store and topic outside the passage.
-func (p passage) paths(topics []string) map[string]pathCount {
+func (p passage) paths(topics []string) map[manifest.Place]pathCount {
 	known := map[string]pathCount{}
 	var pathsTo func(o *manifest.Operator) pathCount
 	pathsTo = func(o *manifest.Operator) pathCount {
@@ -198,9 +198,9 @@ func (p passage) paths(topics []string) map[string]pathCount {
 		known[o.Name] = n
 		return n
 	}
-	byPlace := map[string]pathCount{}
+	byPlace := map[manifest.Place]pathCount{}
 	for i := range p.Operators {
-		if o := &p.Operators[i]; durablePlace(p.Manifest, o) != "" && !slices.Contains(p.operators, o) {
+		if o := &p.Operators[i]; durablePlace(p.Manifest, o) != manifest.NoPlace && !slices.Contains(p.operators, o) {
 			byPlace[durablePlace(p.Manifest, o)] = byPlace[durablePlace(p.Manifest, o)].plus(pathsTo(o))
 		}
 	}
@@ -281,11 +281,13 @@ func (p passage) nearestFunctions(other *manifest.Manifest) sides {
 
 // leadingTo returns the operators that feed a store or topic common to m and other.
 func leadingTo(m *manifest.Manifest, other *manifest.Manifest) []*manifest.Operator {
-	shared := map[string]bool{}
+	shared := map[manifest.Place]bool{}
 	for i := range other.Operators {
 		shared[durablePlace(other, &other.Operators[i])] = true
 	}
-	return m.Reaching(m.Where(func(o *manifest.Operator) bool { return durablePlace(m, o) != "" && shared[durablePlace(m, o)] })...)
+	return m.Reaching(m.Where(func(o *manifest.Operator) bool {
+		return durablePlace(m, o) != manifest.NoPlace && shared[durablePlace(m, o)]
+	})...)
 }
 
 // makesWait reports whether the operator is a repartition or a queue.

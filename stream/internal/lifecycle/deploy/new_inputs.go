@@ -48,7 +48,7 @@ func (c *Change) feedsOnlyTables(topic string, accepts func(table *manifest.Oper
 		return o.Past != prop.LatestRow || !accepts(o)
 	}
 	input := c.new.Input(topic)
-	isOwnOutput := c.new.HasPlace("topic "+topic) && !c.old.HasPlace("topic "+topic)
+	isOwnOutput := c.new.HasPlace(manifest.TopicPlace(topic)) && !c.old.HasPlace(manifest.TopicPlace(topic))
 	hasEvents := (input.Feed != "" && !input.FillsTable) || c.new.ReadsEvents(topic)
 	isPlain := input.DisorderMS == 0 && !hasEvents && !isOwnOutput
 	return isPlain && !slices.ContainsFunc(c.new.WithStores(c.new.Reached(input.Operator, (*manifest.Operator).HasState)), needsRecords)

@@ -218,7 +218,7 @@ func (c *Change) missingInputs(o *manifest.Operator) []string {
 }
 
 // isRecreated reports whether a topic is known to have a different ID than in an earlier manifest.
-func (c *Change) isRecreated(topic, role string) bool {
+func (c *Change) isRecreated(topic string, role manifest.Role) bool {
 	t := manifest.Topic{Topic: topic, Role: role}
 	was := cmp.Or(c.old.SameTopic(t), &t).ID
 	now := cmp.Or(c.new.SameTopic(t), &t).ID

@@ -35,7 +35,7 @@ func (c *Change) whyRefilled(sink *manifest.Operator) string {
 	switch {
 	case c.isRedirected(sink):
 		return fmt.Sprintf("its destination changed from %s to %s", writtenTopic(c.old, was).Destination, writtenTopic(c.new, sink).Destination)
-	case c.isRecreated(c.new.TopicOf(*sink), "sink"):
+	case c.isRecreated(c.new.TopicOf(*sink), manifest.Sink):
 		return "the topic was recreated"
 	case was.Output.Columns != nil && lacks(was.Output.Columns, sink.Output.Columns):
 		return "it has new columns"
@@ -90,7 +90,7 @@ func rowFormats(m *manifest.Manifest) (lines []string) {
 }
 
 // changelogsBehind returns the changelogs of the tables whose rows an output holds, by store.
-func changelogsBehind(m *manifest.Manifest, place string) map[string]string {
+func changelogsBehind(m *manifest.Manifest, place manifest.Place) map[string]string {
 	if e := m.Retired(place); e != nil {
 		return e.Changelogs
 	}
@@ -107,7 +107,7 @@ func changelogsBehind(m *manifest.Manifest, place string) map[string]string {
 
 // predecessorIn returns the earlier store that the named store replaces as the source of an output's rows, or nil. If the
 // deploy keeps the named store, the store can be its own predecessor.
-func (c *Change) predecessorIn(place, store string) *manifest.Store {
+func (c *Change) predecessorIn(place manifest.Place, store string) *manifest.Store {
 	written := changelogsBehind(c.old, place)
 	for name, changelog := range written {
 		isRenamed := len(written) == 1 && len(changelogsBehind(c.new, place)) == 1 && c.new.Store(name) == nil
@@ -187,7 +187,7 @@ func (c *comparison) forgottenDeletions() {
 		if c.history == nil || !c.readsTombstones(sink) {
 			continue
 		}
-		if slices.Contains(c.history.LostTombstones, c.new.PlaceOf(sink)) && !c.hasMissedNothing(sink) {
+		if slices.Contains(c.history.LostDeletions, c.new.PlaceOf(sink)) && !c.hasMissedNothing(sink) {
 			c.refuseStale(sink, "this output was removed so long ago that its table may have forgotten which rows it has deleted since")
 		}
 	}

@@ -40,19 +40,19 @@ func pathTo(m *manifest.Manifest, sink *manifest.Operator) []*manifest.Operator 
 }
 
 // pathsTo returns all sinks that write an output, and the operators between them and the nearest state upstream.
-func pathsTo(m *manifest.Manifest, place string) (operators []*manifest.Operator) {
+func pathsTo(m *manifest.Manifest, place manifest.Place) (operators []*manifest.Operator) {
 	for _, sink := range m.SinksOf(place) {
 		operators = append(operators, pathTo(m, sink)...)
 	}
 	return operators
 }
 
-func outputVersions(m *manifest.Manifest, place string) []manifest.Version {
+func outputVersions(m *manifest.Manifest, place manifest.Place) []manifest.Version {
 	return manifest.VersionsOf(pathsTo(m, place))
 }
 
 // rowFunctions returns the kinds of the operators that filter or map a table's rows on their way to an output.
-func rowFunctions(m *manifest.Manifest, place string) (kinds []function) {
+func rowFunctions(m *manifest.Manifest, place manifest.Place) (kinds []function) {
 	for _, o := range pathsTo(m, place) {
 		if o.IsFunction() {
 			kinds = append(kinds, function{KindLabel: o.KindLabel})
@@ -63,7 +63,7 @@ func rowFunctions(m *manifest.Manifest, place string) (kinds []function) {
 
 // previousTable returns the earlier store that produced all of an output's rows, provided that the output's new table
 // is that store's successor. Otherwise it returns nil.
-func (c *Change) previousTable(place string) *manifest.Store {
+func (c *Change) previousTable(place manifest.Place) *manifest.Store {
 	table := c.new.SoleTable(place)
 	if output := c.old.Retired(place); output != nil { // a rollback re-adds the table and its output
 		if output.End != manifest.AtLastCut || output.Table != table {
@@ -126,7 +126,7 @@ func (c *Change) correctionsFor(table, sink *manifest.Operator) (list []manifest
 
 // losesQueue reports whether an operator such as Suppress no longer feeds an output. The output never receives the updates
 // that waited there, so it can differ from its table's previous store in any key.
-func (c *Change) losesQueue(place string) bool {
+func (c *Change) losesQueue(place manifest.Place) bool {
 	remaining := c.new.PlacesOf(pathsTo(c.new, place))
 	return slices.ContainsFunc(pathsTo(c.old, place), func(o *manifest.Operator) bool {
 		return o.OnlyHolds() && !slices.Contains(remaining, c.old.PlaceOf(o))
@@ -310,7 +310,7 @@ func describeOutputs(m *manifest.Manifest, sinks ...*manifest.Operator) string {
 		if sink.Calls == prop.ForEffects {
 			names = append(names, "sink "+sink.Name)
 		} else {
-			names = append(names, m.PlaceOf(sink))
+			names = append(names, string(m.PlaceOf(sink)))
 		}
 	}
 	return strings.Join(names, " and ")

@@ -29,7 +29,7 @@ func lastBlocking(m *manifest.Manifest, backfills []plan.Backfill) (generation i
 // record of each key counts. It then does no harm if a row arrives twice, or after the key's first update.
 func onlyUpdatesOutputs(m *manifest.Manifest, b plan.Backfill) bool {
 	table := m.Operator(m.Store(b.Store).Operator)
-	if sinks := m.SinksOf(b.Corrects); len(sinks) == 1 && mappedTable(m, sinks[0]) == table {
+	if sinks := m.SinksOf(manifest.Place(b.Corrects)); len(sinks) == 1 && mappedTable(m, sinks[0]) == table {
 		return true
 	}
 	needsEachRowOnce := func(o *manifest.Operator) bool {
@@ -47,7 +47,7 @@ func onlyUpdatesOutputs(m *manifest.Manifest, b plan.Backfill) bool {
 }
 
 // unfinishedCorrections returns the backfills from tables into an output that some task has yet to finish.
-func unfinishedCorrections(m *manifest.Manifest, output string, commits Commits) []plan.Backfill {
+func unfinishedCorrections(m *manifest.Manifest, output manifest.Place, commits Commits) []plan.Backfill {
 	return slices.DeleteFunc(Deployment(m).Backfills, func(b plan.Backfill) bool {
 		if b.Collected != nil {
 			return true

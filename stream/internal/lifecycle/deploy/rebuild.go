@@ -87,9 +87,10 @@ type History struct {
 	Pending *Rebuild
 	// Starts has the first retained offset of each input partition.
 	Starts plan.Offsets
-	// LostTombstones lists the compacted inputs that may have dropped tombstones which [manifest.Ledger.Previous] never read. It also
-	// lists the places of the removed outputs whose tables' changelogs may have dropped tombstones since the removal.
+	// LostTombstones lists the compacted inputs that may have dropped tombstones which [manifest.Ledger.Previous] never read.
 	LostTombstones []string
+	// LostDeletions lists the removed outputs whose tables' changelogs may have dropped tombstones since the removal.
+	LostDeletions []manifest.Place
 	// AtLeastOnce is set if the program runs without transactions.
 	AtLeastOnce bool
 	// The remaining fields are by input topic. Records counts the retained offsets that the app has processed.

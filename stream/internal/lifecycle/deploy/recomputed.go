@@ -78,9 +78,9 @@ func doubtAbout(m *manifest.Manifest, writer *manifest.Operator, generation int6
 		switch {
 		case len(tablesIn(m, e.Place)) > 0: // the output has an unwindowed table's rows, which the deploy has corrected
 		case e.Rebuilt == manifest.NotRebuilt || e.Generation < generation:
-			doubts = append(doubts, e.Place+" may lack the record's results, because a rebuild doesn't repeat past results: add them by hand if you need them")
+			doubts = append(doubts, string(e.Place)+" may lack the record's results, because a rebuild doesn't repeat past results: add them by hand if you need them")
 		case e.Rebuilt == manifest.SomeRecords:
-			doubts = append(doubts, e.Place+" includes the record unless it had expired or failed in the rebuild too: "+
+			doubts = append(doubts, string(e.Place)+" includes the record unless it had expired or failed in the rebuild too: "+
 				"if you fixed the error only after the rebuild, "+remedy)
 		}
 	}

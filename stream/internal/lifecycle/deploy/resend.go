@@ -70,7 +70,7 @@ func (c *Change) windowCorrections(table, sink *manifest.Operator) []manifest.Co
 }
 
 // mayFilter reports whether the program may have kept some of a table's rows from an output.
-func mayFilter(m *manifest.Manifest, place string) bool {
+func mayFilter(m *manifest.Manifest, place manifest.Place) bool {
 	filters := func(o *manifest.Operator) bool { return o.Emits == prop.Subset || o.Emits == prop.MappedRows }
 	return !m.HasPlace(place) || slices.ContainsFunc(pathsTo(m, place), filters)
 }
@@ -86,7 +86,7 @@ func hasValuesOf(s *manifest.Store, other *manifest.Store) bool {
 }
 
 // hasOtherPath reports whether the functions between an existing output and its stores have visibly changed.
-func (c *Change) hasOtherPath(place string) bool {
+func (c *Change) hasOtherPath(place manifest.Place) bool {
 	return !slices.Equal(rowFunctions(c.old, place), rowFunctions(c.new, place)) || !slices.Equal(outputVersions(c.old, place), outputVersions(c.new, place))
 }
 
@@ -127,7 +127,7 @@ func (c *Change) whyFrozen(sink *manifest.Operator) string {
 }
 
 // frozenUntil returns the [manifest.Entry.FrozenUntil] for one of the new program's places.
-func (s *Succession) frozenUntil(place string) (until int64) {
+func (s *Succession) frozenUntil(place manifest.Place) (until int64) {
 	m := s.new
 	for _, sink := range m.SinksOf(place) {
 		if s.isEmptyAgain(sink) {
@@ -143,7 +143,7 @@ func (s *Succession) frozenUntil(place string) (until int64) {
 
 // isEmptyAgain reports whether an existing output now writes to a new topic or destination.
 func (c *Change) isEmptyAgain(sink *manifest.Operator) bool {
-	return c.isRecreated(sink.Topic, "sink") || c.isRedirected(sink)
+	return c.isRecreated(sink.Topic, manifest.Sink) || c.isRedirected(sink)
 }
 
 // resendFor returns the [plan.Backfill.Resend] for a correction from a store that keeps its closed windows. id identifies the backfill.

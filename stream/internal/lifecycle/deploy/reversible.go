@@ -105,6 +105,7 @@ func (c *Comparison) reversed(history *History, leftInFlight []string) *Comparis
 	deployed := change.Succeed(later.Commits).Manifest()
 	later.Commits = later.Commits.advanced(deployed)
 	later.LostTombstones = nil
+	later.LostDeletions = nil
 
 	previous := c.Running.Clone()
 	previous.Ledger = manifest.Ledger{}
@@ -146,7 +147,7 @@ func (c Commits) advanced(m *manifest.Manifest) Commits {
 		later[topic] = slices.Clone(partitions)
 	}
 	for _, t := range slices.Concat(m.Topics, m.Repartitions) {
-		for partition := int32(0); t.Role != "sink" && partition < t.Partitions; partition++ {
+		for partition := int32(0); t.Role != manifest.Sink && partition < t.Partitions; partition++ {
 			commit := checkpoint.Commit{Checkpoint: checkpoint.Initial()}
 			if int(partition) < len(c[t.Topic]) {
 				commit = c[t.Topic][partition]

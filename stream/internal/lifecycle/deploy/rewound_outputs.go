@@ -32,8 +32,9 @@ func awaitsInput(m *manifest.Manifest, generation int64) bool {
 
 // KeyedOutput is an output that is corrected after a reset or a restore.
 type KeyedOutput struct {
-	// Place identifies the output, Operator writes it, and Name is a text such as "sink totals".
-	Place, Operator, Name string
+	Place manifest.Place
+	// Operator writes the output, and Name is a text such as "sink totals".
+	Operator, Name string
 	// Inputs are the topics on which its rows depend. FormerInputs are those that were removed or recreated.
 	Inputs, FormerInputs []string
 	HasWindows           bool
@@ -211,7 +212,7 @@ func (s *Succession) continueRewind() {
 // only send all rows are dropped, because the rewind's correction does that too. A comparison must stay: some tasks may have
 // caught up before the deploy, and have written keys that only the deploy's previous store knows.
 func postponeCorrections(m *manifest.Manifest) {
-	withheld := map[string]bool{}
+	withheld := map[manifest.Place]bool{}
 	for _, c := range m.Corrections {
 		if b, _ := correctionBackfill(c, m); b.Withheld != nil {
 			withheld[c.Output] = true

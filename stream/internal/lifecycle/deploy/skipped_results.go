@@ -49,7 +49,7 @@ func (c *Change) needsEveryResult(o *manifest.Operator) bool {
 // existedBefore reports whether the previous program had an operator's store or output.
 func (c *Change) existedBefore(o *manifest.Operator) bool {
 	place := c.new.PlaceOf(o)
-	return place != "" && c.old.HasPlace(place)
+	return place != manifest.NoPlace && c.old.HasPlace(place)
 }
 
 // exposesLookups reports whether an operator looks up a rebuilt table and sends its results somewhere other than
@@ -68,7 +68,7 @@ func (c *Change) exposesLookups(o *manifest.Operator) bool {
 	readsTable := slices.ContainsFunc(lookups, isTable)
 	isRebuilt := func(later *manifest.Operator) bool { return c.isRebuilt(later.Store) }
 	return slices.ContainsFunc(m.Reached(o.Name, isRebuilt), func(later *manifest.Operator) bool {
-		if m.PlaceOf(later) == "" || isRebuilt(later) {
+		if m.PlaceOf(later) == manifest.NoPlace || isRebuilt(later) {
 			return false
 		}
 		return readsTable || c.existedBefore(later)

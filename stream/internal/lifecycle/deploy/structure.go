@@ -20,7 +20,7 @@ import (
 func Structure(m *manifest.Manifest) uint64 {
 	lines := slices.Concat(wiring(m), storedTypes(m), eventTypes(m), rowFormats(m))
 	for place, rebuild := range m.Collected {
-		lines = append(lines, place+" collected in "+rebuild)
+		lines = append(lines, string(place)+" collected in "+rebuild)
 	}
 	lines = append(lines, functionsInFlight(m)...)
 	slices.Sort(lines)

@@ -88,7 +88,7 @@ func (s *Succession) retiredTopics() (topics []string) {
 }
 
 // previous returns a place's entry from before the deploy, brought up to date with the tasks' backfills.
-func (s *Succession) previous(place string) manifest.Entry {
+func (s *Succession) previous(place manifest.Place) manifest.Entry {
 	e := s.old.Entry(place)
 	if e.Rebuilt == manifest.NotRebuilt && e.Generation <= s.backfilled {
 		e.Generation = 0
@@ -97,7 +97,7 @@ func (s *Succession) previous(place string) manifest.Entry {
 }
 
 // ended returns the entry of a place that the app doesn't write after this deploy.
-func (s *Succession) ended(place string) manifest.Entry {
+func (s *Succession) ended(place manifest.Place) manifest.Entry {
 	e := s.previous(place)
 	if e.End != manifest.InUse {
 		if s.replacesCut {
@@ -109,7 +109,7 @@ func (s *Succession) ended(place string) manifest.Entry {
 	if !s.old.HasPlace(place) { // a reset or a restore can leave a store without its operator
 		e.End = manifest.Forgotten
 	}
-	if store, isStore := e.Store(); isStore {
+	if store, isStore := e.Place.Store(); isStore {
 		e.Held = s.commits.hold(store)
 	} else {
 		s.endOutput(&e)
@@ -156,7 +156,7 @@ func (s *Succession) enterPlaces() {
 	m := s.new
 	for i := range m.Operators {
 		o := &m.Operators[i]
-		if m.PlaceOf(o) == "" || m.RecordedEntry(m.PlaceOf(o)) != nil {
+		if m.PlaceOf(o) == manifest.NoPlace || m.RecordedEntry(m.PlaceOf(o)) != nil {
 			continue
 		}
 		e := m.CompleteEntry(o)
@@ -231,7 +231,7 @@ func (s *Succession) added(o *manifest.Operator, e manifest.Entry) manifest.Entr
 // isUnderWay reports whether the app has already processed some of an input's records.
 func (s *Succession) isUnderWay(in manifest.Input) bool {
 	hasAdvanced := s.commits.HasRead(in.Topic) && len(s.commits.cut(in.Topic)[in.Topic]) > 0
-	return hasAdvanced && !s.isRecreated(in.Topic, "source")
+	return hasAdvanced && !s.isRecreated(in.Topic, manifest.Source)
 }
 
 // kept amends a complete entry for a place that keeps its contents.

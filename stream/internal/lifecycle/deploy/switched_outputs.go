@@ -58,7 +58,7 @@ func (c *comparison) switchedTasks() {
 		}
 		for _, m := range []*manifest.Manifest{c.old, c.new} {
 			for _, input := range m.Topics {
-				if input.Role == "source" && readsDirectly(m, m.SinksOf(c.new.PlaceOf(sink))[0].Name, input.Topic) {
+				if input.Role == manifest.Source && readsDirectly(m, m.SinksOf(c.new.PlaceOf(sink))[0].Name, input.Topic) {
 					c.found = append(c.found, Difference{
 						Class: Safe, Operator: sink.Name, isRoutine: true, hashedInput: &input,
 						What: "its rows move to other tasks, which expect Kafka's default partitioner in topic " + input.Topic,
@@ -119,7 +119,7 @@ func (c *Change) switchCorrections(sink *manifest.Operator) (list []manifest.Cor
 }
 
 // writesRowsTo reports whether the program has a store that can correct an output.
-func writesRowsTo(m *manifest.Manifest, store, place string) bool {
+func writesRowsTo(m *manifest.Manifest, store string, place manifest.Place) bool {
 	s := m.Store(store)
 	return s != nil && slices.Contains(m.PlacesOf(correctedFrom(m, m.Operator(s.Operator))), place)
 }

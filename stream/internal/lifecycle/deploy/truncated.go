@@ -81,7 +81,7 @@ func (r *Rebuild) Truncations() map[string][]Truncation { return r.compared.hist
 // NeedsAllOf returns [plan.Deployment.NeedsAllOf]. It leaves out the inputs whose loss has been accepted already.
 func NeedsAllOf(m *manifest.Manifest, isAccepted func(topic string) bool) (topics []string) {
 	for _, t := range m.Topics {
-		if t.Role == "source" && !t.Compacted && !isAccepted(t.Topic) && len(Gaps(m, map[string]Loss{t.Topic: {Beginning: true}})) > 0 {
+		if t.Role == manifest.Source && !t.Compacted && !isAccepted(t.Topic) && len(Gaps(m, map[string]Loss{t.Topic: {Beginning: true}})) > 0 {
 			topics = append(topics, t.Topic)
 		}
 	}

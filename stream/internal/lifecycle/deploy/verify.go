@@ -277,7 +277,7 @@ func LastFindings(m *manifest.Manifest) (lines []string) {
 		return nil
 	}
 	for _, e := range m.Entries {
-		if store, _ := e.Store(); e.Verified != nil && e.Generation == m.Generation && describeFinding(e.Verified, store) != "" {
+		if store, _ := e.Place.Store(); e.Verified != nil && e.Generation == m.Generation && describeFinding(e.Verified, store) != "" {
 			lines = append(lines, describeFinding(e.Verified, store))
 		}
 	}

@@ -59,7 +59,7 @@ func (c *Change) isLeftover(chooser *manifest.Operator) bool {
 	if was := c.old.Store(chooser.Store); was != nil {
 		return slices.Contains(was.Versions, chooser.OwnVersion())
 	}
-	if c.old.HasPlace("store " + chooser.Store) {
+	if c.old.HasPlace(manifest.StorePlace(chooser.Store)) {
 		return false // the deploy that made the choice hasn't created the changelog yet
 	}
 	isAlike := func(o *manifest.Operator) bool {

@@ -13,9 +13,9 @@ import (
 // resizedOutputs refuses to write windows to a topic that holds windows of another size.
 func (c *comparison) resizedOutputs() {
 	for _, t := range c.new.Topics {
-		oldSize := c.old.Entry("topic " + t.Topic).Window
+		oldSize := c.old.Entry(manifest.TopicPlace(t.Topic)).Window
 		newSize := manifest.WindowSizeOf(&t)
-		if t.Role != "sink" || oldSize == "" || newSize == "" || oldSize == newSize {
+		if t.Role != manifest.Sink || oldSize == "" || newSize == "" || oldSize == newSize {
 			continue
 		}
 		what := fmt.Sprintf("topic %s holds keys for windows of %s, which its readers couldn't tell from keys for windows of %s", t.Topic, oldSize, newSize)

@@ -19,7 +19,7 @@ import (
 // has the cluster's topics.
 func KeyedOutputs(ctx context.Context, c *client.Client, m *manifest.Manifest, found map[string]*client.Topic) ([]deploy.KeyedOutput, error) {
 	for i, t := range m.Topics {
-		if t.Role != "sink" || found[t.Topic] == nil {
+		if t.Role != manifest.Sink || found[t.Topic] == nil {
 			continue
 		}
 		configs, err := c.TopicConfigs(ctx, t.Topic)

@@ -29,6 +29,10 @@ func readRebuildHistory(ctx context.Context, c *client.Client, running, program 
 	if err != nil {
 		return nil, err
 	}
+	h.LostDeletions, err = lostDeletions(ctx, c, running)
+	if err != nil {
+		return nil, err
+	}
 	h.LostTombstones, err = lostTombstones(ctx, c, running, h.Losses)
 	if err != nil {
 		return nil, err

@@ -34,8 +34,8 @@ func ReadTombstoneRetention(ctx context.Context, c *client.Client, changelogs ..
 	return shortest, nil
 }
 
-// lostTombstones returns [deploy.History.LostTombstones].
-func lostTombstones(ctx context.Context, c *client.Client, running *manifest.Manifest, losses map[string]deploy.Loss) (lost []string, _ error) {
+// lostDeletions returns [deploy.History.LostDeletions].
+func lostDeletions(ctx context.Context, c *client.Client, running *manifest.Manifest) (lost []manifest.Place, _ error) {
 	isGone := func(changelog string) bool { return !slices.Contains(running.InternalTopics(), changelog) }
 	for _, output := range running.Entries {
 		retention, err := ReadTombstoneRetention(ctx, c, slices.DeleteFunc(slices.Collect(maps.Values(output.Changelogs)), isGone)...)
@@ -46,6 +46,11 @@ func lostTombstones(ctx context.Context, c *client.Client, running *manifest.Man
 			lost = append(lost, output.Place)
 		}
 	}
+	return lost, nil
+}
+
+// lostTombstones returns [deploy.History.LostTombstones].
+func lostTombstones(ctx context.Context, c *client.Client, running *manifest.Manifest, losses map[string]deploy.Loss) (lost []string, _ error) {
 	for topic, loss := range losses {
 		if !loss.Compacted || running.Previous == nil || running.Previous.Inputs[topic] == nil {
 			continue

@@ -232,7 +232,7 @@ func (r *rescale) isFulfilled(basis *offline.Basis) bool {
 // warnOfSmallTopics names the repartition topics to which a fulfilled request hasn't applied.
 func (r *rescale) warnOfSmallTopics(m *manifest.Manifest) {
 	for _, t := range m.Repartitions {
-		if t.Role == "" && t.Partitions < r.Partitions {
+		if t.Role == manifest.Repartition && t.Partitions < r.Partitions {
 			r.warn("topic %s keeps its %d partitions, because the app has had --rescale %d before: to rescale it, use a higher number, or stop the app first",
 				t.Topic, t.Partitions, r.Partitions)
 		}

@@ -32,7 +32,10 @@ func (r *reset) checkDownstream(ctx context.Context) (err error) {
 
 // repeatedOutputs returns the outputs that the app has written, and will write again if it rereads its input.
 func (r *reset) repeatedOutputs() []string {
-	written := r.lastingFormats.WrittenOutputs()
+	var written []string
+	for _, place := range r.lastingFormats.WrittenOutputs() {
+		written = append(written, string(place))
+	}
 	switch {
 	case r.cfg.Next != nil:
 		return slices.DeleteFunc(r.cfg.Next.Outputs(), func(output string) bool { return !slices.Contains(written, output) })

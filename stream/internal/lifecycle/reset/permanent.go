@@ -68,7 +68,7 @@ func (r *reset) checkRisks(ctx context.Context, committed plantopic.Offsets) err
 	}
 	risks = slices.Concat(risks, r.report.lostHistory(), repeats, redrives)
 	for _, t := range r.manifest.Topics {
-		if t.Role == "source" && committed.HasForeign(t.Topic) && len(r.manifest.StoresOfKeptInput(t.Topic)) > 0 {
+		if t.Role == manifest.Source && committed.HasForeign(t.Topic) && len(r.manifest.StoresOfKeptInput(t.Topic)) > 0 {
 			risks = append(risks, fmt.Sprintf("another program has set the offsets of topic %s and a reset keeps them, "+
 				"so a Permanent store could count records twice or not at all", t.Topic))
 		}

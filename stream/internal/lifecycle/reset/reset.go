@@ -99,7 +99,7 @@ func (r *reset) prepare(ctx context.Context) (err error) {
 	}
 	inputs := make(map[string]bool)
 	for _, t := range r.manifest.Topics {
-		inputs[t.Topic] = inputs[t.Topic] || t.Role == "source"
+		inputs[t.Topic] = inputs[t.Topic] || t.Role == manifest.Source
 		if t.Feed != "" {
 			r.report.Sources = append(r.report.Sources, t.Feed)
 		}
@@ -272,7 +272,7 @@ func (r *reset) findState(ctx context.Context, committed plantopic.Offsets) (map
 	}
 	places := r.manifest.WaitingPlaces()
 	for _, t := range r.manifest.RetiredRepartitions {
-		if t.Role == "sink" { // Places omits removed sinks, but their topics may still hold records
+		if t.Role == manifest.Sink { // Places omits removed sinks, but their topics may still hold records
 			places = append(places, manifest.WaitingPlace{Topic: t.Topic})
 		}
 	}

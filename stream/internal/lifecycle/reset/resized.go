@@ -28,7 +28,7 @@ func (r *reset) isResized(topic *client.Topic, previous checkpoint.Commit) bool 
 func (r *reset) checkEntitiesFit(found map[string]*client.Topic) error {
 	for _, t := range r.manifest.Topics {
 		now := found[t.Topic]
-		if now == nil || t.Role != "source" || !r.hasCommands(t.Topic) || plantopic.RanWithOther(r.manifest, now.Name, now.ID) {
+		if now == nil || t.Role != manifest.Source || !r.hasCommands(t.Topic) || plantopic.RanWithOther(r.manifest, now.Name, now.ID) {
 			continue
 		}
 		if count := int32(len(now.Partitions)); t.Partitions > 0 && count > t.Partitions {

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
+	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
 // This file finds the topics that one app's stored data names, and checks them against that app's scope before the savepoint gets them.
@@ -52,7 +53,7 @@ func (c *claims) collect(ctx context.Context) error {
 	m := c.app.plan()
 	c.collectStores()
 	for _, t := range slices.Concat(m.Repartitions, m.RetiredRepartitions) {
-		if t.Role == "sink" {
+		if t.Role == manifest.Sink {
 			c.claim(t.Topic, sink, false)
 		} else {
 			c.claim(t.Topic, queue, false)
@@ -74,7 +75,7 @@ func (c *claims) collect(ctx context.Context) error {
 		}
 	}
 	for _, t := range m.Topics {
-		if t.Role == "sink" && !t.HoldsDeadLetters() {
+		if t.Role == manifest.Sink && !t.HoldsDeadLetters() {
 			c.claim(t.Topic, other, c.WholeTopics)
 		}
 	}

@@ -69,7 +69,7 @@ func findKept(plans ...*manifest.Manifest) kept {
 			link(t.Topic, plan.RedriveTopic(m.App, t.Topic))
 		}
 		for _, t := range m.Topics {
-			if t.Role == "source" || slices.Contains(commands, t.Topic) {
+			if t.Role == manifest.Source || slices.Contains(commands, t.Topic) {
 				link(operatorKey(m, t.Operator), t.Topic)
 				link(t.Topic, plan.RedriveTopic(m.App, t.Topic))
 			}
@@ -132,7 +132,7 @@ func (k kept) merge(saved, present *manifest.Manifest) *manifest.Manifest {
 func (k kept) outputs(m *manifest.Manifest) (outputs []string) {
 	for i, t := range slices.Concat(m.Topics, m.Repartitions) {
 		switch {
-		case t.Role != "sink" || k[operatorKey(m, t.Operator)]:
+		case t.Role != manifest.Sink || k[operatorKey(m, t.Operator)]:
 		case i < len(m.Topics):
 			outputs = append(outputs, "topic "+t.Topic)
 		default:

@@ -299,7 +299,7 @@ func (r *restore) checkInput(ctx context.Context, t *topic, now *client.Topic) e
 	}
 	for _, a := range r.apps {
 		writes := func(out manifest.Topic) bool {
-			return out.Topic == t.Name && out.Role == "sink" && !r.kept[operatorKey(a.Manifest, out.Operator)]
+			return out.Topic == t.Name && out.Role == manifest.Sink && !r.kept[operatorKey(a.Manifest, out.Operator)]
 		}
 		if grown && slices.ContainsFunc(a.Manifest.Topics, writes) && slices.Contains(a.sources(), t.Name) {
 			return fmt.Errorf("app %q both writes and reads topic %s, so it would process the records that it has written since the save twice: "+

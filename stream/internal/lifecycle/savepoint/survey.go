@@ -160,7 +160,7 @@ func (s *save) selectOffsets(a *app, committed map[client.Partition]client.Offse
 func (a *app) sources() (names []string) {
 	m := a.plan()
 	for _, t := range slices.Concat(m.Topics, m.Repartitions, m.RetiredRepartitions) {
-		if t.Role != "sink" {
+		if t.Role != manifest.Sink {
 			names = append(names, t.Topic)
 		}
 	}

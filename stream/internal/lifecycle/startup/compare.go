@@ -314,17 +314,17 @@ func (c *Checker) isChanging(ctx context.Context, record transition.Record) bool
 }
 
 // noteTopics adds the IDs of the inputs and outputs to the app's manifest, and marks the compacted ones.
-func (c *Checker) noteTopics(ctx context.Context, manifest *manifest.Manifest) error {
+func (c *Checker) noteTopics(ctx context.Context, m *manifest.Manifest) error {
 	var names []string
-	for _, t := range manifest.Topics {
+	for _, t := range m.Topics {
 		names = append(names, t.Topic)
 	}
 	ids, err := c.IDs.LookUp(ctx, names...)
 	if err != nil {
 		return err
 	}
-	for i := range manifest.Topics {
-		t := &manifest.Topics[i]
+	for i := range m.Topics {
+		t := &m.Topics[i]
 		id, exists := ids[t.Topic]
 		if !exists {
 			continue
@@ -335,8 +335,8 @@ func (c *Checker) noteTopics(ctx context.Context, manifest *manifest.Manifest) e
 			return err
 		}
 		t.Compacted = strings.Contains(configs[t.Topic]["cleanup.policy"].Value, "compact")
-		if t.Compacted && t.Role == "source" {
-			manifest.NoteCompacted(*t)
+		if t.Compacted && t.Role == manifest.Source {
+			m.NoteCompacted(*t)
 		}
 	}
 	return nil

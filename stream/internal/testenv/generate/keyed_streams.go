@@ -19,7 +19,7 @@ func (c Case) correctsStream(to int) bool {
 	if c.Program[to].How.Sink {
 		topic = plan.SinkTopic(c.appOf(to), topic)
 	}
-	return slices.ContainsFunc(c.Deployed.Corrections, func(correction manifest.Correction) bool { return correction.Output == "topic "+topic })
+	return slices.ContainsFunc(c.Deployed.Corrections, func(correction manifest.Correction) bool { return correction.Output == manifest.TopicPlace(topic) })
 }
 
 // checkLastResults checks that each key ends with the model's last result for it. If the order is undefined, any of the

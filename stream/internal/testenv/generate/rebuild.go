@@ -113,7 +113,7 @@ func (c Case) correctsUpdates(to int) bool {
 		mayDiffer := func(o manifest.Operator) bool {
 			return o.Store == correction.Store && o.Time == prop.TaskTime
 		}
-		return correction.Output == "topic "+topic && (correction.Previous == "" || slices.ContainsFunc(c.Deployed.Operators, mayDiffer))
+		return correction.Output == manifest.TopicPlace(topic) && (correction.Previous == "" || slices.ContainsFunc(c.Deployed.Operators, mayDiffer))
 	})
 }
 

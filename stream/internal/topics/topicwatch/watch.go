@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
@@ -247,7 +248,7 @@ func (w *Watcher) resize(before *assign.Layout, now map[string]int32) (bool, err
 			topic, from, to, topics.ErrPartitionsAdded, store, deploy.NewMorePartitions(w.cfg.Topics.Manifest(), topic, from, to).Afterwards())
 	}
 	for _, t := range w.cfg.Topics.Manifest().Repartitions {
-		if from, to := t.Partitions, now[t.Topic]; t.Role == "sink" && from != to {
+		if from, to := t.Partitions, now[t.Topic]; t.Role == manifest.Sink && from != to {
 			return false, fmt.Errorf("topic %q had %d partitions and has %d: %w: later records of a key could reach the target of sink %q before "+
 				"those that wait: stop all processes, run the program with --drain, and then start it again", t.Topic, from, to, topics.ErrPartitionsAdded, t.Operator)
 		}
