@@ -182,7 +182,7 @@ func (d *Description) Walk(first []string, next func(*Operator) []string) (reach
 	return reached
 }
 
-// WalkUntil is like walk, but doesn't continue past an operator for which isLast is true.
+// WalkUntil is like [Description.Walk], but doesn't continue past an operator for which isLast is true.
 func (d *Description) WalkUntil(first []string, next func(*Operator) []string, isLast func(*Operator) bool) []*Operator {
 	return d.Walk(first, func(o *Operator) []string {
 		if isLast(o) {

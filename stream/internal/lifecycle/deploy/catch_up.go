@@ -19,69 +19,6 @@ import (
 // results of the first 100 records, even if retention has deleted those. So the rollback's rebuild copies that store's rows,
 // and then applies only the 30 later records. docs/contributing/decisions/rollbacks.md gives the reasons for this design.
 
-// returnMode says what a comparison does with the stores that the last deploy has retired. Stores can catch up in the modes
-// from catchUpIncomplete on.
-type returnMode int
-
-const (
-	// asNewProgram ignores them. In all other modes, the program continues as the app's previous one, so its options express
-	// no new wishes.
-	asNewProgram returnMode = iota
-	// recomputeAll lets no store catch up.
-	recomputeAll
-	// catchUpIncomplete lets only the stores catch up that [Change.incompleteMigrations] returns.
-	catchUpIncomplete
-	// catchUpAll lets as many stores as possible catch up.
-	catchUpAll
-	// catchUpAndRefill is like catchUpAll, but the derived tables are refilled from the tables that catch up.
-	catchUpAndRefill
-)
-
-func (m returnMode) returns() bool { return m != asNewProgram }
-
-// triedAt returns the least shortfall that justifies falling back to a mode.
-func (m returnMode) triedAt() shortfall {
-	if m == catchUpAndRefill {
-		return refusesStore
-	}
-	return lacksHistory
-}
-
-// returnModes lists the modes that suit a change, beginning with the preferred one.
-//
-// A rollback prefers to catch up. A version that was itself rolled back prefers to start afresh, because somebody may have fixed
-// its functions in the meantime. But it doesn't migrate rows that are known to lack records which it had processed.
-//
-// Suppose that a retired total feeds a JoinForeign with a kept table. The join can't catch up, because the kept table's past
-// is unknown. As a rollback's last resort, only the total catches up, and the join is refilled from both tables' rows.
-func (c *Change) returnModes() []returnMode {
-	switch {
-	case !c.ranBefore():
-		return []returnMode{asNewProgram}
-	case c.isRollback():
-		return []returnMode{catchUpAll, recomputeAll, catchUpAndRefill}
-	case len(c.incompleteMigrations()) > 0:
-		return []returnMode{asNewProgram, catchUpIncomplete, catchUpAll}
-	}
-	return []returnMode{asNewProgram, catchUpAll}
-}
-
-// decideStores returns a comparison that has a decision for each store. It uses the first mode with the least shortfall.
-func decideStores(change *Change, history *History) (best *comparison) {
-	for _, mode := range change.returnModes() {
-		if best != nil && best.shortfall() < mode.triedAt() {
-			break
-		}
-		c := &comparison{Change: change, history: history, mode: mode, inFlight: map[string]plan.InFlight{}}
-		c.decide()
-		isConsistent := mode != catchUpAndRefill || c.derivedTablesAgree()
-		if best == nil || (c.shortfall() < best.shortfall() && isConsistent) {
-			best = c
-		}
-	}
-	return best
-}
-
 // incompleteMigrations returns the stores' operators whose migration would lack records that the app had processed, along with
 // the operators that feed them or must agree with them.
 func (c *Change) incompleteMigrations() (operators []*manifest.Operator) {
@@ -123,33 +60,10 @@ func (c *comparison) mayRefill(o *manifest.Operator) bool {
 	return c.mode == catchUpAndRefill && c.new.CanBeFilled(o)
 }
 
-// shortfall ranks a comparison's decisions, from best to worst.
-type shortfall int
-
-const (
-	noShortfall shortfall = iota
-	lacksHistory
-	refusesStore
-)
-
-func (c *comparison) shortfall() (worst shortfall) {
-	for _, o := range c.new.StoreOperators() {
-		switch d := c.decisions[o.Store]; {
-		case d.Action == Refuse:
-			return refusesStore
-		case d.Action == StartEmpty && d.obstacle.why != "":
-			worst = lacksHistory
-		case d.Action == Migrate && storeLacksAcceptedRecords(c.old, o.Store):
-			worst = lacksHistory
-		}
-	}
-	return worst
-}
-
 // decideCatchUps assigns CatchUp to as many of the previous program's retired stores as possible. A store can depend on others
 // catching up too, so it removes one candidate after the other until the rest has no obstacle.
 func (c *comparison) decideCatchUps() {
-	if c.mode < catchUpIncomplete || c.history == nil {
+	if !c.mode.catchesUp() || c.history == nil {
 		return
 	}
 	candidates := slices.DeleteFunc(c.new.StoreOperators(), func(o *manifest.Operator) bool {

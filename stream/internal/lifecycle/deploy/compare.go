@@ -134,6 +134,8 @@ type comparison struct {
 	// history describes what the input topics still contain. If it is nil, no store can be rebuilt.
 	history *History
 	mode    returnMode
+	// outdated lists the operators whose stores can't simply be kept, whatever their decisions are by now.
+	outdated []*manifest.Operator
 	// decisions is keyed by store name. republished lists the outputs that the rebuild writes.
 	decisions   map[string]*Decision
 	republished []*manifest.Operator

@@ -58,7 +58,6 @@ func NewComparison(running, program *manifest.Manifest, history *History) *Compa
 		return result
 	}
 	c := decideStores(result.Change, history)
-	c.recoverClosedWindows()
 	c.rebuild = c.replaceChangelogs()
 	result.Rebuild = c.rebuild
 	result.inFlight = c.inFlight

@@ -1,189 +1,122 @@
 package deploy
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/plan/entityinfo"
-	"github.com/leatlog/leat/internal/plan/prop"
-	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
-// Action is what a deploy does with a store.
-type Action string
+// This file chooses an [Action] for each of the new program's stores. The stores that the program has removed get [Drop] later,
+// in dropped.go.
+//
+// Every store begins with Keep. A store is outdated if its rows aren't what the new program would have computed, for example
+// because it is new or has a new Version. The passes then offer the outdated stores one source of rows after the other, and a
+// store takes the first one that works. If there is none, the store starts empty, or the deploy is refused. So while the passes
+// run, Keep also means "not decided yet".
+//
+// An action often spreads to stores that aren't outdated. If a table is rebuilt, so is the sum of its rows. See
+// [comparison.rebuiltWith] and [beginTogether].
+//
+// The scripts in testdata/decide show each pass at work, and what would go wrong in another order.
 
-// The actions.
-const (
-	// Keep continues with the store's contents, and Migrate converts them into a new changelog.
-	Keep    Action = "keep"
-	Migrate Action = "migrate"
-	// Replay recomputes the store from the input, see [Rebuild].
-	Replay Action = "rebuild"
-	// CatchUp is a rebuild that begins with the rows that the store had under the previous program, see catch_up.go.
-	CatchUp Action = "catch up"
-	// Refill recomputes a derived table from other tables' rows, as part of the rebuild.
-	Refill Action = "refill"
-	// StartEmpty begins with an empty store. If the store is computed from tables, it is then backfilled with their rows.
-	StartEmpty Action = "start"
-	// Drop stops using the store, but doesn't delete its changelog.
-	Drop Action = "drop"
-	// Refuse stops the deploy until the user has chosen what should happen to the store.
-	Refuse Action = "refuse"
-)
-
-// Decision says what a deploy does with one store or output.
-type Decision struct {
-	Action Action `json:"action"`
-	// Either Store or Output is set. Output has the form "topic NAME" or "sink NAME".
-	Store  string `json:"store,omitempty"`
-	Output string `json:"output,omitempty"`
-	// Why has the reason and the consequences.
-	Why string `json:"why"`
-
-	// obstacle is the zero value unless the store should have been rebuilt, but can't be.
-	obstacle obstacle
-	// onlyForOutput is set if an unchanged store is rebuilt because an output needs its closed windows.
-	onlyForOutput bool
-	// sink is the operator that writes Output.
-	sink string
+// pass is one step of [comparison.decide].
+type pass struct {
+	// name identifies the pass in the scripts.
+	name string
+	run  func(*comparison)
 }
 
-func (d Decision) isRefusedBy(other Difference) bool {
-	isAbout := (d.Store != "" && other.store == d.Store) || (d.sink != "" && other.Operator == d.sink)
-	return isAbout && other.Class == Incompatible
+// passes returns the passes in order. Each comment says what its pass does, and then why it runs at that point.
+func passes() []pass {
+	return []pass{
+		// Gives every store the action Keep, and finds the outdated ones. All other passes build on that.
+		{"find-outdated", (*comparison).findOutdated},
+
+		// Lets a program that returns, as in a rollback, continue from its retired stores: CatchUp.
+		// It precedes the other sources of rows, because it is exact, and needs only the input since the last deploy.
+		{"catch-up", (*comparison).decideCatchUps},
+
+		// Empties the stores for which the user has chosen FromNow: StartEmpty.
+		// It precedes "replay", which would otherwise compute other stores from a past that these stores won't have.
+		{"start-from-now", (*comparison).startFromNow},
+
+		// Recomputes stores from the retained input: Replay. If that wouldn't be exact, it notes the obstacle for a later message.
+		// It precedes "refill", which reads less, because only a replay reproduces the groups that have become empty.
+		{"replay", (*comparison).replayOutdated},
+
+		// Adds each new WithHistory output to the rebuild, along with the new stores that feed it, or refuses the output.
+		// It precedes "refill", because a rebuild can't both replay a table for this output and read it from its changelog.
+		{"write-history", (*comparison).writeHistory},
+
+		// Recomputes derived tables from the changelogs of kept tables: Refill.
+		// It is the fallback for "replay". For a program that returns, it also overrides "replay" where it can.
+		{"refill", (*comparison).refillOutdated},
+
+		// Refills the derived tables whose tables catch up, even if they don't look outdated: Refill.
+		// It follows "refill", and takes only the tables that all earlier passes have left.
+		{"refill-after-catch-up", (*comparison).refillAfterCatchUp},
+
+		// Decides which keyed outputs get their past results recomputed, although no store holds those results.
+		// It needs to know which stores are recomputed. It can add new stores to the rebuild, so it precedes "start-or-refuse".
+		{"collect-outputs", (*comparison).decideCollections},
+
+		// Settles the outdated stores that are left. They start empty if that loses nothing: StartEmpty, or else Refuse.
+		// It gives up on a store's rows, so it follows every pass that could supply them.
+		{"start-or-refuse", (*comparison).startOrRefuse},
+
+		// Takes back StartEmpty from a total over windows if only the windows have FromNow: Refuse.
+		// It follows both passes that empty stores.
+		{"protect-totals", (*comparison).refuseEmptiedTotals},
+
+		// Converts the rows of the kept stores that have a new Migrate option: Migrate.
+		// A migration is a way to keep a store. It comes this late, because the passes above would take Migrate for a replacement.
+		{"migrate", (*comparison).migrateKept},
+
+		// Rebuilds an unchanged store whose closed windows a new output needs: Replay.
+		// Nobody has asked for that rebuild, so it comes last, where it can't become an obstacle for any other decision.
+		{"recover-closed-windows", (*comparison).recoverClosedWindows},
+	}
 }
 
-// decide sets c.decisions for all of the program's stores. A store is kept unless it is outdated, or has to be replaced
-// together with an outdated one. So each pass below handles the outdated stores that still have the action Keep.
+// decide sets c.decisions for one mode. [decideStores] chooses the mode.
 func (c *comparison) decide() {
+	for _, p := range passes() {
+		p.run(c)
+	}
+}
+
+func (c *comparison) findOutdated() {
 	c.decisions = map[string]*Decision{}
-	var outdated []*manifest.Operator
 	for _, o := range c.new.StoreOperators() {
 		why := c.whyOutdated(o)
 		c.decisions[o.Store] = &Decision{Action: Keep, Store: o.Store, Why: why}
 		if why != "" {
-			outdated = append(outdated, o)
+			c.outdated = append(c.outdated, o)
 		}
 	}
-	c.decideCatchUps()
-	// Apply FromNow options first. They affect the later passes, because a store that starts empty prevents rebuilding
-	// the stores that depend on it.
-	for _, o := range outdated {
+}
+
+// isUndecided reports whether an operator's store still has its initial action. Ask just before handling the store, because it
+// may have been decided along with another store in the same pass.
+func (c *comparison) isUndecided(o *manifest.Operator) bool {
+	return c.decisions[o.Store].Action == Keep
+}
+
+func (c *comparison) startFromNow() {
+	for _, o := range c.outdated {
 		if partners := beginTogether(c.new, o); c.startsFromNow(o) && c.areReplaceable(partners) {
 			c.assign(StartEmpty, partners)
 		}
 	}
-	for _, o := range outdated {
-		if c.decisions[o.Store].Action == Keep && c.needsReplay(o) {
+}
+
+func (c *comparison) replayOutdated() {
+	for _, o := range c.outdated {
+		if c.isUndecided(o) && c.needsReplay(o) {
 			c.decisions[o.Store].obstacle = c.tryReplay(o)
 		}
 	}
-	for _, o := range c.addedHistoryOutputs() {
-		c.decideHistory(o)
-	}
-	for _, o := range outdated {
-		// A rollback often follows a crash, and only a refill can take over the records on their way to a kept table.
-		prefersRefill := c.mode.returns() && c.decisions[o.Store].Action == Replay && c.new.CanBeFilled(o)
-		if prefersRefill || (c.decisions[o.Store].Action == Keep && c.needsReplay(o)) {
-			c.tryRefill(o)
-		}
-	}
-	for _, o := range c.derivedFromCatchUps() { // after a migration, these don't look outdated
-		if c.decisions[o.Store].Action == Keep {
-			c.decisions[o.Store].Why = "it is computed from a store that returns to its previous rows"
-			c.tryRefill(o)
-		}
-	}
-	c.decideCollections()
-	for _, o := range outdated {
-		if c.decisions[o.Store].Action == Keep {
-			c.decideWithoutReplay(o)
-		}
-	}
-	c.refuseEmptiedTotals()
-	for store, d := range c.decisions {
-		was := c.old.AnyStore(store)
-		now := c.new.Store(store)
-		if d.Action == Keep && (c.migrates(was, now) || c.rewrites(was, now)) {
-			d.Action = Migrate
-		}
-	}
-}
-
-// whyOutdated explains why an operator's store can't simply be kept, or returns "" if it can.
-func (c *comparison) whyOutdated(o *manifest.Operator) string {
-	now := c.new.Store(o.Store)
-	was := c.old.AnyStore(o.Store)
-	if was == nil {
-		return "new"
-	}
-	if change, found := c.redefinition(was, now); found {
-		return change.What
-	}
-	retired := c.old.Retired(manifest.StorePlace(o.Store))
-	heldRecords := retired != nil && retired.Held
-	switch {
-	case heldRecords && now.IsReplaceable():
-		return "re-added"
-	case o.OnlyHolds(): // waiting records are never recomputed
-		return ""
-	case !now.IsReplaceable() && slices.Equal(ownVersions(was), ownVersions(now)): // changes upstream don't affect a store that can't be replaced
-		return ""
-	case c.old.Store(o.Store) == nil:
-		return "re-added"
-	case c.hasNewVersion(was, now):
-		return "version changed"
-	}
-	return c.whyMixed(o)
-}
-
-// areReplaceable reports whether the stores of some operators are all either new or replaceable.
-func (c *Change) areReplaceable(operators []*manifest.Operator) bool {
-	return !slices.ContainsFunc(operators, func(o *manifest.Operator) bool {
-		was := c.old.AnyStore(o.Store)
-		return was != nil && (was.Permanent || !c.new.Store(o.Store).IsReplaceable())
-	})
-}
-
-// needsReplay reports whether an outdated store would be wrong if it simply started empty.
-func (c *comparison) needsReplay(o *manifest.Operator) bool {
-	switch {
-	case o.OnlyHolds():
-		return false
-	case slices.ContainsFunc(beginTogether(c.new, o), c.existed), c.leadsToSwitchedOutput(o):
-		return true
-	}
-	return c.hasMissedInput(o) && !c.new.CanBeFilled(o)
-}
-
-func (c *Change) existed(o *manifest.Operator) bool { return c.old.AnyStore(o.Store) != nil }
-
-// hasMissedInput reports whether the app has already read from a topic that feeds an operator.
-func (c *comparison) hasMissedInput(o *manifest.Operator) bool {
-	return slices.ContainsFunc(c.new.InputsFeeding(o), c.hasRead)
-}
-
-func (c *comparison) hasRead(topic string) bool {
-	if c.history == nil || c.history.Commits == nil {
-		return c.old.Input(topic) != nil
-	}
-	return c.history.Commits.HasRead(topic) || c.old.Preloaded()[topic] != nil
-}
-
-// resumesMidway reports whether the app would continue in a topic instead of reading it from its start. That includes a
-// removed input that a reset has rewound only partway.
-func (c *comparison) resumesMidway(topic string) bool {
-	if c.hasRead(topic) {
-		return true
-	}
-	if c.history == nil {
-		return false
-	}
-	return slices.ContainsFunc(c.history.Commits[topic], func(commit checkpoint.Commit) bool {
-		return commit.Offset > 0 && commit.Checkpoint.TopicID != [16]byte{}
-	})
 }
 
 // tryReplay marks an operator's store and all related stores for rebuilding, or returns the obstacle that prevents
@@ -197,73 +130,10 @@ func (c *comparison) tryReplay(o *manifest.Operator) obstacle {
 	return found
 }
 
-// assign sets the action for the operators' stores. If a decision has no reason yet, its reason becomes that the
-// store follows one of the others.
-func (c *comparison) assign(action Action, operators []*manifest.Operator) {
-	for _, o := range operators {
-		if d := c.decisions[o.Store]; d != nil {
-			d.Action = action
-			d.Why = cmp.Or(d.Why, c.whyJoinDiffers(o), fmt.Sprintf("follows %q", c.firstBefore(o, operators).Name))
-		}
+func (c *comparison) writeHistory() {
+	for _, output := range c.addedHistoryOutputs() {
+		c.decideHistory(output)
 	}
-}
-
-// firstBefore returns the first of some operators that is upstream of o, or else the very first.
-func (c *Change) firstBefore(o *manifest.Operator, operators []*manifest.Operator) *manifest.Operator {
-	upstream := c.new.Upstream(o)[1:]
-	return operators[max(0, slices.IndexFunc(operators, func(from *manifest.Operator) bool { return slices.Contains(upstream, from) }))]
-}
-
-// decideWithoutReplay handles an outdated store that won't be rebuilt. It starts empty if nothing is lost that way.
-func (c *comparison) decideWithoutReplay(o *manifest.Operator) {
-	d := c.decisions[o.Store]
-	partners := beginTogether(c.new, o)
-	switch {
-	case !slices.ContainsFunc(partners, c.hasMissedRecords):
-		d.Why += "; it has missed no records"
-	case !c.areReplaceable(partners), slices.ContainsFunc(partners, c.hasSomethingToLose):
-		d.Action = Refuse
-	default:
-		c.assign(StartEmpty, partners)
-	}
-}
-
-// hasMissedRecords reports whether an outdated store may lack the effects of some records. It returns false only for
-// a store that was removed and then re-added unchanged, with none of its input processed in between. See [manifest.Ledger].
-func (c *comparison) hasMissedRecords(o *manifest.Operator) bool {
-	was := c.old.RetiredStore(o.Store)
-	e := c.old.Retired(manifest.StorePlace(o.Store))
-	if was == nil || e == nil || !c.hasMissedNothing(o) {
-		return true
-	}
-	now := c.new.Store(o.Store)
-	_, isRedefined := c.redefinition(was, now)
-	isOtherInput := func(topic string) bool { return !e.Reads(topic, c.new.InputID(topic)) }
-	return isRedefined || c.hasNewVersion(was, now) || c.whyMixed(o) != "" || slices.ContainsFunc(c.new.InputsFeeding(o), isOtherInput)
-}
-
-// hasSomethingToLose reports whether starting an operator's store empty would lose state or give wrong results.
-func (c *comparison) hasSomethingToLose(o *manifest.Operator) bool {
-	now := c.new.Store(o.Store)
-	if c.old.Store(o.Store) == nil {
-		needsWholePast := entityinfo.IsStatesFormat(now.Value) || (o.CopyOf != "" && c.old.Store(o.CopyOf) != nil && now.IsVersioned())
-		// A store that a rollback re-adds is treated as new, unless an output still holds its earlier rows.
-		hasRowsInOutput := c.existed(o) && !c.new.CanBeFilled(o) && o.Past != prop.InWindows &&
-			slices.ContainsFunc(c.new.OutputsOf(o).Tables, func(sink *manifest.Operator) bool {
-				return c.old.HasPlace(c.new.PlaceOf(sink)) || c.old.Retired(c.new.PlaceOf(sink)) != nil
-			})
-		losesRows := hasRowsInOutput && !c.mayStartAgain(o)
-		return losesRows || (needsWholePast && c.hasMissedInput(o))
-	}
-	// While a table is refilled, its rows disappear and come back. That is acceptable only if nothing sees it except the
-	// tables that are refilled along with it.
-	partners := beginTogether(c.new, o)
-	wouldNotice := func(later *manifest.Operator) bool {
-		place := c.new.PlaceOf(later)
-		return place != manifest.NoPlace && c.old.HasPlace(place) && !slices.Contains(partners, later)
-	}
-	isRefilledUnseen := c.new.CanBeFilled(o) && !slices.ContainsFunc(c.new.Behind(o.Name), wouldNotice)
-	return !o.OnlyHolds() && !isRefilledUnseen
 }
 
 // addedHistoryOutputs returns the outputs with topology.WithHistory that an earlier program lacks.
@@ -289,9 +159,48 @@ func (c *comparison) decideHistory(output *manifest.Operator) {
 	c.add(Rebuilt, output.Name, "", fmt.Sprintf("topic %s first receives the results of all retained input", output.Topic), "")
 }
 
-// hasMissedNothing reports whether the deploy brings back an operator's store or output, and the app hasn't processed any of
-// its input since it was retired.
-func (c *comparison) hasMissedNothing(o *manifest.Operator) bool {
-	endedAtCut := c.old.Entry(c.new.PlaceOf(o)).End == manifest.AtLastCut
-	return endedAtCut && c.history != nil && standsAtCut(c.old.LastCut, c.history.Commits, c.new.TopicsBefore(o)...)
+func (c *comparison) refillOutdated() {
+	for _, o := range c.outdated {
+		cannotReplay := c.isUndecided(o) && c.needsReplay(o)
+		// A rollback often follows a crash, and only a refill can take over the records on their way to a kept table.
+		prefersRefill := c.mode.returns() && c.decisions[o.Store].Action == Replay && c.new.CanBeFilled(o)
+		if cannotReplay || prefersRefill {
+			c.tryRefill(o)
+		}
+	}
+}
+
+func (c *comparison) refillAfterCatchUp() {
+	for _, o := range c.derivedFromCatchUps() { // after a migration, these don't look outdated
+		if c.isUndecided(o) {
+			c.decisions[o.Store].Why = "it is computed from a store that returns to its previous rows"
+			c.tryRefill(o)
+		}
+	}
+}
+
+func (c *comparison) startOrRefuse() {
+	for _, o := range c.outdated {
+		if !c.isUndecided(o) {
+			continue
+		}
+		d := c.decisions[o.Store]
+		partners := beginTogether(c.new, o)
+		switch {
+		case !slices.ContainsFunc(partners, c.hasMissedRecords): // it was removed and re-added, and can be kept after all
+			d.Why += "; it has missed no records"
+		case !c.areReplaceable(partners), slices.ContainsFunc(partners, c.hasSomethingToLose):
+			d.Action = Refuse
+		default:
+			c.assign(StartEmpty, partners)
+		}
+	}
+}
+
+func (c *comparison) migrateKept() {
+	for _, o := range c.storesWith(Keep) {
+		if was, now := c.definitions(o); c.migrates(was, now) || c.rewrites(was, now) {
+			c.decisions[o.Store].Action = Migrate
+		}
+	}
 }

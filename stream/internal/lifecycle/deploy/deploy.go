@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -16,7 +15,7 @@ import (
 //
 // Suppose that the app has a table of customers, and the deploy adds a count by city. If the count received only
 // future updates, it would never include a customer who doesn't change again. So each task first sends its table's
-// existing rows to the new operators. That is a backfill.
+// existing rows to the new operators. That is a backfill, see backfills.go.
 //
 // A stream has no rows, so a new operator downstream of it starts with the next unprocessed record. An hourly count
 // that starts at 12:40 would see only a third of its first hour, so it skips the windows that had already begun.
@@ -163,101 +162,4 @@ func hasWindows(m *manifest.Manifest, s *manifest.Store) bool {
 	o := m.Operator(s.Operator)
 	windowed := o != nil && s.Windows != nil && o.Past == prop.InWindows
 	return windowed && (o.Emits == prop.Rows || s.Windows.OnClose)
-}
-
-// backfillsOf returns the backfills that one generation needs. added returns the generation in which an operator's
-// store or output was added.
-func backfillsOf(m *manifest.Manifest, generation int64, added func(*manifest.Operator) int64) (list []plan.Backfill) {
-	for _, s := range m.Stores {
-		table := m.Operator(s.Operator)
-		if table == nil || table.Store != s.Name || !table.HasRows() || table.Final() || added(table) >= generation {
-			continue
-		}
-		b := plan.Backfill{Generation: generation, Store: s.Name, Receivers: map[string]bool{}}
-		var follow func(from string) bool
-		follow = func(from string) (wanted bool) {
-			for _, o := range m.Receivers(from) {
-				if o.Role == prop.LateOutput { // a late output receives late input records, never table rows
-					continue
-				}
-				// Stream operators can't distinguish a backfilled row from a new record, so they receive rows only if everything
-				// downstream is new. The search stops at a new store, whose results are new anyway, unless that store merely delays
-				// records.
-				isNew, isOld := false, false
-				for _, later := range m.Reached(o.Name, func(o *manifest.Operator) bool { return o.Store != "" && !o.OnlyHolds() && added(o) >= generation }) {
-					if isResent := later.Output.WindowsOf == s.Name; m.PlaceOf(later) != manifest.NoPlace && !isResent {
-						isNew, isOld = isNew || (added(later) == generation && later.Past != prop.InWindows), isOld || added(later) < generation
-					}
-				}
-				switch {
-				case isNew && !isOld:
-					for _, later := range m.Behind(o.Name) {
-						if later.Output.WindowsOf != s.Name {
-							b.Receivers[later.Name] = true
-						}
-						wanted = true
-					}
-				case isNew && o.PassesRows() && follow(o.Name):
-					b.Receivers[o.Name] = false
-					wanted = true
-				case isNew && o.Role == prop.Repartition && m.Operator(from).Emits != prop.Updates:
-					b.Unreached = append(b.Unreached, newBehindRows(m, o.Name, func(o *manifest.Operator) bool { return added(o) == generation })...)
-				}
-			}
-			return wanted
-		}
-		if follow(table.Name) || b.Unreached != nil {
-			list = append(list, b)
-		}
-	}
-	return list
-}
-
-// firstBackfills returns the backfills that some new stores and outputs need if all others are complete.
-func firstBackfills(m *manifest.Manifest, isNew func(*manifest.Operator) bool) []plan.Backfill {
-	return backfillsOf(m, plan.FirstGeneration, func(o *manifest.Operator) int64 {
-		if isNew(o) {
-			return plan.FirstGeneration
-		}
-		return 0
-	})
-}
-
-// newBehindRows follows a table's rows downstream to the nearest stores and outputs, and returns the operators of the
-// new ones.
-func newBehindRows(m *manifest.Manifest, table string, isNew func(*manifest.Operator) bool) (names []string) {
-	for _, o := range m.Receivers(table) {
-		if o.PassesRows() || o.Role == prop.Repartition {
-			names = append(names, newBehindRows(m, o.Name, isNew)...)
-		} else if m.PlaceOf(o) != manifest.NoPlace && isNew(o) {
-			names = append(names, o.Name)
-		}
-	}
-	return names
-}
-
-// backfilledFrom returns the tables from which a new operator will be backfilled.
-func (c *comparison) backfilledFrom(operator string) (stores []string) {
-	for _, b := range c.backfills {
-		if b.Receivers[operator] {
-			stores = append(stores, b.Store)
-		}
-	}
-	return stores
-}
-
-// findBackfills sets c.backfills, and refuses any new operator that can't be backfilled.
-func (c *comparison) findBackfills() {
-	c.backfills = firstBackfills(c.new, c.isAdded)
-	for _, b := range c.backfills {
-		for _, operator := range b.Unreached {
-			c.refuse(operator, fmt.Sprintf("it is new, but the rows of store %q reach it only through a topic "+
-				"whose other readers would receive them twice", b.Store), separateJoin())
-		}
-	}
-}
-
-// separateJoin returns the choice for a new operator that a backfill can't reach.
-func separateJoin() Choice {
-	return Manual("give it a separate join, using the Named option").To("fill it", KeepsData)
 }

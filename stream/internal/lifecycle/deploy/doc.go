@@ -23,8 +23,10 @@
 //	Migrate   its own rows, converted                       migrations.go
 //	CatchUp   the previous program's rows, and later input  catch_up.go
 //
-// definition.go, versions.go and joins.go find the stores that are outdated. truncated.go knows which windows lack input,
-// and current_rows.go and kept_lookups.go choose the rows that a rebuild looks up.
+// decide.go has the ordered table of passes that choose between these actions, and modes.go repeats the passes if a program
+// returns. outdated_stores.go finds the stores that are outdated, with the help of definition.go, versions.go and joins.go.
+// truncated.go knows which windows lack input, and current_rows.go and kept_lookups.go choose the rows that a rebuild looks up.
+// A store that starts empty can still receive the rows of existing tables, see backfills.go.
 //
 // # Outputs
 //

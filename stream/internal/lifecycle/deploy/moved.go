@@ -280,7 +280,7 @@ func (p passage) nearestFunctions(other *manifest.Manifest) sides {
 }
 
 // leadingTo returns the operators that feed a store or topic common to m and other.
-func leadingTo(m *manifest.Manifest, other *manifest.Manifest) []*manifest.Operator {
+func leadingTo(m, other *manifest.Manifest) []*manifest.Operator {
 	shared := map[manifest.Place]bool{}
 	for i := range other.Operators {
 		shared[durablePlace(other, &other.Operators[i])] = true

@@ -265,7 +265,7 @@ func (c *comparison) followsRebuilds(o *manifest.Operator) bool {
 func storeContents(s *manifest.Store) contents { return contents{s.Key, s.Value, s.Types} }
 
 // withChangelogsOf returns a copy of a program's manifest in which the stores have the changelogs that the app uses now.
-func withChangelogsOf(m *manifest.Manifest, running *manifest.Manifest) *manifest.Manifest {
+func withChangelogsOf(m, running *manifest.Manifest) *manifest.Manifest {
 	ids := running.Rebuilds()
 	bound := m.Clone()
 	bound.NoteCollected(ids)
@@ -285,7 +285,7 @@ func withChangelogsOf(m *manifest.Manifest, running *manifest.Manifest) *manifes
 // PinnedStore returns the serving program's version of a windowed store, or nil if it has no comparable store. A rebuild
 // must not close windows that are still open in the returned store. m describes the serving program, and program
 // is the new one.
-func PinnedStore(m *manifest.Manifest, program *manifest.Manifest, store string) *manifest.Store {
+func PinnedStore(m, program *manifest.Manifest, store string) *manifest.Store {
 	was := m.Store(store)
 	now := program.Store(store)
 	if was == nil || now == nil || !hasWindows(m, was) || !hasWindows(program, now) || areOfJoin(was.Windows) != areOfJoin(now.Windows) {

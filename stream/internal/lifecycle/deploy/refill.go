@@ -37,12 +37,6 @@ func (c *comparison) tryRefill(o *manifest.Operator) {
 	}
 }
 
-// isRecomputed reports whether the decision so far is to compute an operator's store in the rebuild.
-func (c *comparison) isRecomputed(o *manifest.Operator) bool {
-	d := c.decisions[o.Store]
-	return d != nil && (d.Action == Replay || d.Action == Refill)
-}
-
 // refillPaths returns the tables that the rebuild reads from their changelogs, and the operators that lead from any table to
 // some refilled stores, including those stores.
 func (c *comparison) refillPaths(refilled ...*manifest.Operator) (tables, between []*manifest.Operator) {

@@ -196,7 +196,7 @@ func onlyAddsFields(was, now shape.Shape) bool {
 
 // FormatConflicts returns a refusal for each Permanent store whose rows the program would misread, and for each output
 // that holds windows of another size. stored is from [manifest.Manifest.LastingFormats], and may be nil.
-func FormatConflicts(m *manifest.Manifest, stored *manifest.Manifest) []Difference {
+func FormatConflicts(m, stored *manifest.Manifest) []Difference {
 	if stored == nil {
 		return nil
 	}

@@ -125,14 +125,6 @@ func (c *comparison) advised(refusals []Difference, findings map[string]*manifes
 	return verified.Differences
 }
 
-// storesWith returns the operators whose stores get one of some actions.
-func (c *comparison) storesWith(actions ...Action) []*manifest.Operator {
-	return slices.DeleteFunc(c.new.StoreOperators(), func(o *manifest.Operator) bool {
-		d := c.decisions[o.Store]
-		return d == nil || !slices.Contains(actions, d.Action)
-	})
-}
-
 // judgeFinding refuses a store that would be worse than its predecessor, unless the program consents. A store that catches
 // up is never refused: it holds what the previous program would have computed if it had kept running.
 func (c *comparison) judgeFinding(o *manifest.Operator, f *manifest.Finding) (_ Difference, isRefused bool) {
