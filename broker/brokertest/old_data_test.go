@@ -48,7 +48,7 @@ func isAbortedInOldData(n int) bool { return n%3 == 0 && (n < 15 || n > 60) }
 func eachFileIn(t *testing.T, archive string, visit func(name string, content []byte)) {
 	file, err := os.Open(archive)
 	noError(t, err)
-	defer file.Close()
+	defer file.Close() // only read
 	uncompressed, err := gzip.NewReader(file)
 	noError(t, err)
 	for files := tar.NewReader(uncompressed); ; {

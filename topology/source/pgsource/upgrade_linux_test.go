@@ -65,7 +65,7 @@ func TestUpgradeNeitherSkipsNorRepeatsAChange(t *testing.T) {
 	db.Query(t, `DROP TABLE outbox`)
 	open, err := pgx.Connect(t.Context(), db.URL)
 	must(t, err)
-	defer open.Close(t.Context())
+	defer open.Close(t.Context()) // only cleans up
 	_, err = open.Exec(t.Context(), `BEGIN; INSERT INTO items VALUES (4, 'd')`)
 	must(t, err)
 
