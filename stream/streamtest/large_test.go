@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/manifest"
@@ -210,6 +211,7 @@ func TestBuildTakesLinearWork(t *testing.T) {
 
 // Each of these programs has at least 2^40 paths.
 func TestLargeProgramsRun(t *testing.T) {
+	slow.Extra(t)
 	for shape, steps := range map[string]int{
 		"diamonds": 300, "diamonds with outputs": 40, "diamonds with state": 40, "diamonds with calls": 40, "diamonds after a partitioner": 40,
 	} {
@@ -228,6 +230,7 @@ func TestLargeProgramsRun(t *testing.T) {
 }
 
 func TestDefaultNamesAreAbbreviatedOnlyIfTheyCannotBeStored(t *testing.T) {
+	slow.Extra(t)
 	describe := func(steps int) string {
 		text, err := buildLarge("chain", steps).Describe()
 		if err != nil {
@@ -245,6 +248,7 @@ func TestDefaultNamesAreAbbreviatedOnlyIfTheyCannotBeStored(t *testing.T) {
 
 // A deploy describes both programs, and follows their operators to compare them.
 func TestLargeProgramsDeploy(t *testing.T) {
+	slow.Extra(t)
 	for _, shape := range []string{"diamonds with outputs", "chain of tables"} {
 		t.Run(shape, func(t *testing.T) {
 			d := streamtest.New(t, buildLarge(shape, 40))
