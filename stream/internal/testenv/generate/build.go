@@ -119,7 +119,7 @@ func write[K, V any](s *step, to func(topology.Topic[K, V], ...topology.Option),
 	case s.How.Sink:
 		toSink(name, targetOf(s, key, value), topology.ValueSerde(value))
 	case s.How.History:
-		to(topology.NewTopic(name, key, value), topology.WithHistory())
+		to(topology.NewTopic(name, key, value), topology.WithHistory(), s.version())
 	case s.isKeyed():
 		to(keyedTopic(name, key, value))
 	case s.choose(16)/4 == 1:

@@ -95,17 +95,17 @@ func (o *oracle) checkOpenWindows(output int) {
 	if !o.old.has(output) {
 		return
 	}
-	direct := reach(func(id int) []int {
-		if o.old.hasState(id) {
+	direct := o.old.path(output)
+	// A processor passes its input on, so it would lack the lost sessions too.
+	throughProcessors := reach(func(id int) []int {
+		if o.old.hasState(id) && !o.old.is(id, model.Process) {
 			return nil
 		}
 		return o.old.senders(id)
 	}, output)
-	for _, id := range o.new.all(o.isRebuilt) {
-		if !slices.Contains(direct, id) {
-			continue
-		}
-		if o.old.is(id, model.JoinStreams) && o.old.isFinal(id) && o.new.isFinal(id) && o.sharesWay(id, output) {
+	for _, id := range where(o.new.all(o.isRebuilt), func(id int) bool { return slices.Contains(throughProcessors, id) }) {
+		isOuterJoin := o.old.is(id, model.JoinStreams) && o.old.isFinal(id) && o.new.isFinal(id)
+		if isOuterJoin && slices.Contains(direct, id) && o.sharesWay(id, output) {
 			o.refuse(NeedsOutput, output)
 		}
 		if o.old.steps[id].Windows.Kind != model.Session {
