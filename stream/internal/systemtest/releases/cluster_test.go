@@ -152,6 +152,9 @@ func (o output) compare(t *testing.T, got map[string][]string) (differences []di
 			counted = without(counted[len(counted)-1:], []string{"null"})
 		}
 		missing, extra := without(want, counted), without(counted, want)
+		if slices.Contains(o.optional, key) {
+			missing = nil
+		}
 		if len(missing)+len(extra) > 0 {
 			text := fmt.Sprintf("key %s: missing %v, unexpected %v, in [%s]", key, missing, extra, strings.Join(got[key], " "))
 			differences = append(differences, difference{text, !o.isTable && len(extra) > 0})

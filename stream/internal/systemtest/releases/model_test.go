@@ -13,6 +13,8 @@ type output struct {
 	// isTable means that only each key's last value counts. Otherwise every record counts, in any order.
 	isTable bool
 	values  map[string][]any
+	// optional lists the keys whose values may be missing.
+	optional []string
 }
 
 func newStream() output { return output{values: map[string][]any{}} }
@@ -347,19 +349,25 @@ func fired(placed []record[Order]) output {
 	return each(slices.DeleteFunc(slices.Clone(placed), isReplaced), dueStamp)
 }
 
-// rollups returns the results for the samples of feedMeters. The counters start at 10.
+// rollups returns the results for the samples of feedMeters, which start at ten seconds. Since 0.1, a rollup emits only
+// totals for a window that began before its first sample.
 func rollups() output {
-	results := map[string]int{}
-	set := func(name string, second, value int) {
-		results[nameAt(name+`{job="api"}`, time.Duration(second)*time.Second)] = value
+	o := newStream()
+	emit := func(name string, end, value int, isOptional bool) {
+		key := nameAt(name+`{job="api"}`, time.Duration(end)*time.Second)
+		o.emit(key, value)
+		if isOptional {
+			o.optional = append(o.optional, key)
+		}
 	}
 	for _, end := range []int{60, 120, 180} {
-		set("job:requests_total:total1m", end, 2*(end-10))
-		set("job:requests_total:increase1m", end, 2*min(60, end-10))
-		set("job2:queue_length:max1m", end, 1000-(end-50))
-		set("job2:queue_length:avg1m", end, 1000-(end-25))
+		isFirst := end == 60
+		emit("job:requests_total:total1m", end, 2*(end-10), false)
+		emit("job:requests_total:increase1m", end, 2*min(60, end-10), isFirst)
+		emit("job2:queue_length:max1m", end, 1000-(end-50), isFirst)
+		emit("job2:queue_length:avg1m", end, 1000-(end-25), isFirst)
 	}
-	set("job:requests_total:total3m", 180, 2*170)
-	set("job:requests_total:increase3m", 180, 2*170)
-	return streamOf(results)
+	emit("job:requests_total:total3m", 180, 2*170, false)
+	emit("job:requests_total:increase3m", 180, 2*170, true)
+	return o
 }

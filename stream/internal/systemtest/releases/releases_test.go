@@ -32,13 +32,16 @@ type way struct {
 	name  string
 	parts []string
 	open  func(t *testing.T, dir string) site
+	// prepare returns the site on which an app continues. It may be nil.
+	prepare func(s site, t *testing.T, app string) site
 }
 
 var ways = []way{
-	{"directories", []string{"broker", "apps"}, openDirectories},
-	{"changelogs", []string{"broker"}, openChangelogs},
-	{"savepoints", []string{"broker", "savepoints"}, openSavepoints},
-	{"backup", []string{"backup"}, openBackup},
+	{"directories", []string{"broker", "apps"}, openDirectories, nil},
+	{"changelogs", []string{"broker"}, openChangelogs, nil},
+	{"restored", []string{"broker", "savepoints"}, openBroker, site.restore},
+	{"moved", []string{"broker", "savepoints"}, openBroker, site.move},
+	{"backup", []string{"backup"}, openBackup, nil},
 }
 
 // TestRelease has a subtest for each release, way and app, such as TestRelease/0.1/changelogs/joins.
@@ -74,7 +77,11 @@ func (w way) test(t *testing.T, r recording) {
 	for _, app := range r.apps(t) {
 		t.Run(app, func(t *testing.T) {
 			t.Parallel()
-			s.finish(t, app, outputs[app])
+			target := s
+			if w.prepare != nil {
+				target = w.prepare(s, t, app)
+			}
+			target.finish(t, app, outputs[app])
 		})
 	}
 }
@@ -83,21 +90,26 @@ func (w way) test(t *testing.T, r recording) {
 type site struct {
 	cluster
 	dir string
-	// restores means that each app restores its savepoint before it starts.
-	restores bool
+	// previous is the cluster from which the app has moved, or nil. It has the results from before the move.
+	previous *cluster
+	// confirmations holds the flags with which an app accepts that it repeats its pending calls.
+	confirmations map[string][]string
 }
 
-func startSite(t *testing.T, dir string, options ...brokertest.Option) site {
-	options = append(options, brokertest.Dir(filepath.Join(dir, "broker")))
+func startBroker(t *testing.T, options ...brokertest.Option) cluster {
 	for name, value := range brokerSettings {
 		options = append(options, brokertest.Set(name, value))
 	}
-	return site{cluster: connect(t, brokertest.Start(t, options...).Addr()), dir: dir}
+	return connect(t, brokertest.Start(t, options...).Addr())
+}
+
+func openBroker(t *testing.T, dir string) site {
+	return site{cluster: startBroker(t, brokertest.Dir(filepath.Join(dir, "broker"))), dir: dir}
 }
 
 // openDirectories keeps the apps' local state.
 func openDirectories(t *testing.T, dir string) site {
-	s := startSite(t, dir)
+	s := openBroker(t, dir)
 	// A program names its state directory after the broker's address, which was different when the data was written.
 	recorded, err := filepath.Glob(filepath.Join(dir, "apps", "*", "cluster-*"))
 	must(t, err)
@@ -110,28 +122,50 @@ func openDirectories(t *testing.T, dir string) site {
 // openChangelogs has no local state. It also deletes the processed input, as retention would, so that no app can
 // get its results right by starting over.
 func openChangelogs(t *testing.T, dir string) site {
-	s := startSite(t, dir)
+	s := openBroker(t, dir)
 	records, err := newInput().encode(processed)
 	must(t, err)
 	s.deleteRecords(t, records)
 	return s
 }
 
-func openSavepoints(t *testing.T, dir string) site {
-	s := startSite(t, dir)
-	s.restores = true
+func openBackup(t *testing.T, dir string) site {
+	restored := startBroker(t, brokertest.Dir(filepath.Join(dir, "broker")), brokertest.Set("restore.url", filepath.Join(dir, "backup")))
+	accept := []string{"--accept-lost-records"}
+	return site{cluster: restored, dir: dir, confirmations: map[string][]string{"calls": accept, "post": accept}}
+}
+
+// restore returns an app to its savepoint.
+func (s site) restore(t *testing.T, app string) site {
+	must(t, s.command(t.Context(), t, app, "--restore", filepath.Join(s.dir, "savepoints", app), "--yes"))
 	return s
 }
 
-func openBackup(t *testing.T, dir string) site {
-	return startSite(t, dir, brokertest.Set("restore.url", filepath.Join(dir, "backup")))
+// move restores an app's savepoint on an empty cluster.
+func (s site) move(t *testing.T, app string) site {
+	confirmations := map[string][]string{"calls": {"--accept-duplicates-in", "scoring"}}
+	moved := site{cluster: startBroker(t), dir: s.dir, previous: &s.cluster, confirmations: confirmations}.restore(t, app)
+	moved.createInputs(t) // the savepoint has only those that the app reads
+	moved.write(t, later)
+	return moved
+}
+
+// results returns all values that an output has received for each key.
+func (s site) results(t *testing.T, name string) map[string][]string {
+	values := s.read(t, name)
+	if s.previous != nil {
+		for key, before := range s.previous.read(t, name) {
+			values[key] = append(before, values[key]...)
+		}
+	}
+	return values
 }
 
 func (s site) command(ctx context.Context, t *testing.T, app string, more ...string) error {
 	top := topology.New()
 	apps[app](top)
 	p := program.New(app, top)
-	p.Args = s.flags(filepath.Join(s.dir, "apps", app), more...)
+	p.Args = s.flags(filepath.Join(s.dir, "apps", app), append(more, s.confirmations[app]...)...)
 	p.Stdout = io.Discard
 	p.Stderr = t.Output()
 	return p.Run(ctx)
@@ -139,9 +173,6 @@ func (s site) command(ctx context.Context, t *testing.T, app string, more ...str
 
 // finish runs an app until its outputs are complete, and checks them once it has stopped.
 func (s site) finish(t *testing.T, app string, outputs map[string]output) {
-	if s.restores {
-		must(t, s.command(t.Context(), t, app, "--restore", filepath.Join(s.dir, "savepoints", app), "--yes"))
-	}
 	ctx, stop := context.WithTimeout(t.Context(), *patience)
 	var running errgroup.Group
 	running.Go(func() error {
@@ -158,7 +189,7 @@ func (s site) finish(t *testing.T, app string, outputs map[string]output) {
 		t.Error(err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(outputs)) {
-		for _, d := range outputs[name].compare(t, s.read(t, name)) {
+		for _, d := range outputs[name].compare(t, s.results(t, name)) {
 			t.Errorf("%s, %s", outputTopic(name), d.text)
 		}
 	}
@@ -179,7 +210,7 @@ func (s site) awaitOutputs(ctx context.Context, t *testing.T, app string, output
 		isBehind := slices.ContainsFunc(inputTopics, func(topic string) bool { return lag[topic] > int64(clockSteps*len(clockKeys)) })
 		if isKnown && !isBehind {
 			maps.DeleteFunc(open, func(name string, want output) bool {
-				differences := want.compare(t, s.read(t, name))
+				differences := want.compare(t, s.results(t, name))
 				return len(differences) == 0 || slices.ContainsFunc(differences, func(d difference) bool { return d.isFinal })
 			})
 		}
