@@ -38,7 +38,9 @@ func tableOf[V any](rows map[string]V) output {
 
 // expected computes the outputs of each app, without any of Leat's operators.
 func expected(in input) map[string]map[string]output {
-	latest, paid, cities := latestOf(in.orders), latestOf(in.payments), latestOf(in.customers)
+	latest := latestOf(in.orders)
+	paid := latestOf(in.payments)
+	cities := latestOf(in.customers)
 	onTime := slices.DeleteFunc(slices.Clone(in.clicks), func(r record[Click]) bool { return r.value.Late })
 	tumbling := countWindows(in.clicks, 30*time.Second, 30*time.Second)
 	foreignKey := func(_ string, o Order) string { return o.Customer }
@@ -180,7 +182,8 @@ func activity(in input) output {
 }
 
 func orderStatistics(placed []Order) map[string]output {
-	sum, least, mean := map[string]int64{}, map[string]int64{}, map[string]float64{}
+	sum, least := map[string]int64{}, map[string]int64{}
+	mean := map[string]float64{}
 	first, last := map[string]Order{}, map[string]Order{}
 	for customer, all := range fold(placed, func(all []Order, o Order) []Order { return append(all, o) }) {
 		sum[customer] = fold(all, add)[customer].Cents

@@ -13,7 +13,7 @@ import (
 // This file is also compiled with the apps in testdata, so it uses only the API that all releases share.
 
 // recordedApp names the app that this process runs for a recording. It is empty in a test.
-var recordedApp = os.Getenv("LEAT_RECORDED_APP")
+var recordedApp = os.Getenv("LEAT_CHILD_RECORDED")
 
 const (
 	// forever keeps data from expiring, however late it is opened.

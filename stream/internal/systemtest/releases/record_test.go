@@ -73,7 +73,7 @@ func (r *recorder) start(app, path string, arguments ...string) *child {
 	log, err := os.CreateTemp(r.logs, app)
 	must(r.t, err)
 	c := &child{t: r.t, command: exec.CommandContext(r.t.Context(), path, arguments...), log: log.Name(), exited: make(chan struct{})}
-	c.command.Env = append(os.Environ(), "LEAT_RECORDED_APP="+app)
+	c.command.Env = append(os.Environ(), "LEAT_CHILD_RECORDED="+app)
 	c.command.Stdout = log
 	c.command.Stderr = log
 	must(r.t, c.command.Start())
