@@ -238,6 +238,9 @@ const (
 // batchFormat is the format version that starts every encoded batch.
 const batchFormat = 2
 
+// firstBatchFormat lacks Idle and the list of IDs. Samples that release 5b39a483 has received may still be in the topic.
+const firstBatchFormat = 1
+
 // The minimum and typical encoded sizes of a point without labels. A typical point has its own timestamp and a
 // fractional value.
 const smallestPoint, usualPoint = 10, 20
@@ -272,11 +275,21 @@ func AppendBatch(dst []byte, b *Contents) []byte {
 // DecodeBatch decodes a batch written by [AppendBatch].
 func DecodeBatch(data []byte) (Contents, error) {
 	d := NewDecoder(data)
-	if d.Int() != batchFormat {
+	format := d.Int()
+	if format != batchFormat && format != firstBatchFormat {
 		return Contents{}, fmt.Errorf("%w: only a receiver of package stream/metrics may write to this topic", ErrEncoding)
 	}
-	b := Contents{Partitions: int(d.Int()), Newest: d.Int(), Idle: d.Int() != 0, Failing: d.Int() != 0, Refused: int(d.Int()), Refusal: string(d.Text())}
-	ids := d.List()
+	b := Contents{Partitions: int(d.Int()), Newest: d.Int()}
+	if format == batchFormat {
+		b.Idle = d.Int() != 0
+	}
+	b.Failing = d.Int() != 0
+	b.Refused = int(d.Int())
+	b.Refusal = string(d.Text())
+	var ids []int64
+	if format == batchFormat {
+		ids = d.List()
+	}
 	count := d.Count()
 	if count > len(data)/smallestPoint || b.Partitions < 1 || b.Newest < 0 || b.Newest > MaxTime || b.Refused < 0 || b.Refused > maxRefused {
 		return Contents{}, ErrEncoding
