@@ -105,6 +105,12 @@ func (c Commit) Timeline() Timeline {
 	return t
 }
 
+// LacksTimeline reports whether a release before 0.3 has read the partition last, so that [Commit.Timeline] has to estimate.
+func (c Commit) LacksTimeline() bool {
+	stored := &c.Checkpoint.Timeline
+	return c.Checkpoint.Task.Commits > 0 && len(stored.Points)+len(stored.Former) == 0 && len(c.Timeline().Points) > 0
+}
+
 // TopicTime returns the greatest time in the timelines of a topic's commits.
 func TopicTime(commits []Commit) (time int64) {
 	for i := range commits {

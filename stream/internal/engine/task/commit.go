@@ -59,9 +59,14 @@ func (t *Task) Begin(source int, offset int64, committed bool, saved checkpoint.
 	// arrives.
 	current := s.input.save()
 	timesChanged := current.Reached != saved.Input.Reached || current.Seen != saved.Input.Seen
-	if !committed || timesChanged || saved.Work.CallingSince != 0 {
+	if !committed || timesChanged || saved.Work.CallingSince != 0 || s.lacksTimeline() {
 		t.markDirty()
 	}
+}
+
+// lacksTimeline reports whether the source's checkpoint is from before 0.3. Starting processes wait until it is replaced.
+func (s *source) lacksTimeline() bool {
+	return checkpoint.Commit{Offset: s.start, Checkpoint: s.committed}.LacksTimeline()
 }
 
 // mergeCommitted combines the task-wide parts of the sources' checkpoints. They can differ, because a commit skips
@@ -134,7 +139,7 @@ func (t *Task) Offsets() (offsets []Offset) {
 func (s *source) hasBegun() bool { return s.exists && s.input.position() >= 0 }
 
 func (s *source) differsFromCommitted(o *Offset) bool {
-	if !s.hasCommit || o.Offset != s.start || s.hasFiredTimer || s.timeline.Gap != s.committed.Timeline.Gap {
+	if !s.hasCommit || o.Offset != s.start || s.hasFiredTimer || s.timeline.Gap != s.committed.Timeline.Gap || s.lacksTimeline() {
 		return true
 	}
 	return !o.Checkpoint.Input.Equal(s.committed.Input) || !o.Checkpoint.Work.Equal(s.committed.Work)
