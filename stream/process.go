@@ -29,6 +29,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
 	"github.com/leatlog/leat/stream/internal/lifecycle/handover"
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
+	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/internal/process/budget"
 	"github.com/leatlog/leat/stream/internal/process/member"
@@ -190,6 +191,9 @@ func (a *App) connect(ctx context.Context, p *process) (err error) {
 		return err
 	}
 	if err := a.prepareSchemas(ctx, true); err != nil {
+		return err
+	}
+	if err := startup.NewChecker(a.newStartupConfig(p.Client)).Convert(ctx, a.asTarget(p.Client)); err != nil {
 		return err
 	}
 	if err := a.finishBeforeStart(ctx, p.Client); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/rescale"
 	"github.com/leatlog/leat/stream/internal/lifecycle/scope"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
@@ -50,7 +51,9 @@ func (a *App) finishOperation(ctx context.Context, c *client.Client) error {
 // asTarget returns the app in the form that an operation works on.
 func (a *App) asTarget(c *client.Client) offline.App {
 	writer := offline.WriterConfig{Codec: a.cfg.codec()}
-	return offline.App{ID: a.cfg.AppID, Client: c, Log: a.monitor.Log, Writer: writer, AtLeastOnce: a.cfg.Guarantee == AtLeastOnce}
+	return offline.App{
+		ID: a.cfg.AppID, Client: c, Log: a.monitor.Log, Writer: writer, AtLeastOnce: a.cfg.Guarantee == AtLeastOnce, Replication: a.cfg.ReplicationFactor,
+	}
 }
 
 func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offline.Basis) error {
@@ -65,6 +68,12 @@ func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offli
 			return err
 		}
 		return op.Finish(ctx, offline.CleanUp)
+	case transition.Conversion:
+		op, err := basis.TakeOver(ctx)
+		if err != nil {
+			return err
+		}
+		return upgrade.Finish(ctx, app, op)
 	case transition.Rescale:
 		return rescale.Resume(ctx, rescale.Config{App: app, Plan: a.plan, Now: time.Now, SenderDelay: rescale.SenderDelay}, basis)
 	}

@@ -74,8 +74,19 @@ func TestImportsPointOneWay(t *testing.T) {
 
 // The engine may know what an app is, from package manifest, but not how a deploy changes one.
 func TestEngineDoesNotImportTheDeployRules(t *testing.T) {
+	requireEngineWithout(t, "stream/internal/lifecycle/deploy")
+}
+
+// Old formats are converted before the engine sees them.
+func TestEngineDoesNotImportOldFormats(t *testing.T) {
+	for _, pkg := range []string{"", "/legacy", "/rows"} {
+		t.Run("upgrade"+pkg, func(t *testing.T) { requireEngineWithout(t, "stream/internal/lifecycle/upgrade"+pkg) })
+	}
+}
+
+// requireEngineWithout fails if the engine or package manifest depends on the package with some rules.
+func requireEngineWithout(t *testing.T, rules string) {
 	t.Chdir(repositoryRoot)
-	const rules = "stream/internal/lifecycle/deploy"
 	independent := packages{"stream/internal/engine/...", "stream/internal/manifest"}
 	independent.requireOnDisk(t, "independent")
 	packages{rules}.requireOnDisk(t, "rules")
@@ -102,6 +113,6 @@ func TestEngineDoesNotImportTheDeployRules(t *testing.T) {
 		}
 	}
 	if chains["stream"] == "" {
-		t.Error("the check is broken: it hasn't found that package stream depends on the deploy rules")
+		t.Errorf("the check is broken: it hasn't found that package stream depends on %s", rules)
 	}
 }

@@ -19,6 +19,7 @@ var purePackages = packages{
 	"stream/internal/engine/...", "stream/internal/entity/deep", "stream/internal/topics/keys", "stream/report",
 	"stream/internal/lifecycle/cut", "stream/internal/lifecycle/deploy", "stream/internal/lifecycle/rowdiff",
 	"stream/internal/lifecycle/transition", "stream/internal/health/expect", "stream/internal/health/symptom",
+	"stream/internal/lifecycle/upgrade/legacy", "stream/internal/lifecycle/upgrade/rows",
 	"stream/internal/manifest", "stream/internal/testenv/memcluster",
 
 	// State.

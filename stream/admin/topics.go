@@ -74,6 +74,9 @@ func createTopics(ctx context.Context, topics declared.Topics, cfg stream.Config
 	report := &CreateTopicsReport{}
 	for _, m := range missing {
 		ran, err := plantopic.ReadManifest(ctx, topics.Client, cfg.AppID)
+		if errors.Is(err, manifest.ErrFirstFormat) { // its conversion will take the program for the one that ran
+			ran, err = manifest.New(topics.Plan, cfg.AppID, nil), nil
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
@@ -83,7 +84,7 @@ func (Apps) CheckResume(ctx context.Context, s *command.Session, group string, c
 	hasRead := false
 	var backfilled int64
 	for p, commit := range decoded {
-		if sink, err := checkpoint.DecodeSink(commits[p].Metadata); err != nil || sink.Topic != "" {
+		if sink, err := legacy.DecodeSink(commits[p].Metadata); err != nil || sink.Topic != "" {
 			return errors.New("the topic is the app's queue for a sink, whose target won't recognize the copied records")
 		}
 		hasRead = hasRead || (commit.Offset > 0 && !commit.Foreign)

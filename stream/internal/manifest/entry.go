@@ -39,7 +39,7 @@ type Entry struct {
 	// Verified is set if the store was recomputed from its input, or has caught up, in that Generation.
 	Verified *Finding `json:"verified,omitempty"`
 
-	// Table is the store whose rows an output holds, or mixedTables. It is "" for a stream.
+	// Table is the store whose rows an output holds, or MixedTables. It is "" for a stream.
 	Table string `json:"table,omitempty"`
 	// Window is the window size in the last windowed keys that an output has received, or "". See [WindowSizeOf].
 	Window string `json:"window,omitempty"`
@@ -51,8 +51,8 @@ type Entry struct {
 	EndedAt    int64             `json:"ended_at,omitempty"`
 }
 
-// mixedTables is the [Entry.Table] of an output that holds table updates, but not simply the rows of one store.
-const mixedTables = "*"
+// MixedTables is the [Entry.Table] of an output that holds table updates, but not simply the rows of one store.
+const MixedTables = "*"
 
 // Coverage says whether a rebuild has applied every record up to its cut.
 type Coverage string

@@ -23,8 +23,8 @@ var ErrUnreadable = errors.New("plan: this program cannot read the manifest")
 // ErrMalformed is the [ErrUnreadable] for data that this release can't have written.
 var ErrMalformed = fmt.Errorf("%w", ErrUnreadable)
 
-// ErrOldManifest is the [ErrUnreadable] of an app that was last run by Leat 0.1. The app's first start with 0.2 converts it.
-var ErrOldManifest = fmt.Errorf("%w, because Leat 0.1 wrote it: run the app with Leat 0.2 first", ErrUnreadable)
+// ErrFirstFormat is the [ErrUnreadable] of an app whose manifest has format 1. Only the app's program can convert it.
+var ErrFirstFormat = fmt.Errorf("%w, because a release from before 0.1 wrote it: start the program once, which converts the app", ErrUnreadable)
 
 // Manifest is what an app stores about itself: the description of the program that ran last, and the history of its stores and
 // outputs. Its own methods are those that need both, or that must keep the two consistent. It is stored in the app's
@@ -95,11 +95,12 @@ func (m *Manifest) Encode() ([]byte, error) {
 // Decode decodes the result of [Manifest.Encode]. Its errors wrap [ErrUnreadable].
 func Decode(data []byte) (*Manifest, error) {
 	m := &Manifest{}
-	if err := json.Unmarshal(data, m); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+	err := json.Unmarshal(data, m)
+	if m.Format == 1 { // today's validation doesn't apply
+		return nil, ErrFirstFormat
 	}
-	if m.Format == 2 {
-		return nil, ErrOldManifest
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	if m.Format != Format {
 		return nil, fmt.Errorf("%w: it has format %d, but this program knows format %d: use the version of Leat that wrote it", ErrUnreadable, m.Format, Format)
@@ -108,6 +109,17 @@ func Decode(data []byte) (*Manifest, error) {
 		return nil, fmt.Errorf("%w: it has no app id", ErrMalformed)
 	}
 	return m, nil
+}
+
+// MaxElements bounds the memory of a decoded manifest. The console decodes manifests inside a broker, and any client can write them.
+const MaxElements = 1 << 17
+
+// CheckSize returns an [ErrMalformed] if an encoded manifest has more than [MaxElements].
+func CheckSize(data []byte) error {
+	if bytes.Count(data, []byte(",")) > MaxElements {
+		return fmt.Errorf("%w: it has more than %d elements", ErrMalformed, MaxElements)
+	}
+	return nil
 }
 
 // UnmarshalJSON validates the manifest, and derives the fields that aren't stored. Unlike [Decode], it also runs if

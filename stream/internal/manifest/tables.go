@@ -107,5 +107,5 @@ func (d *Description) TableOf(place Place) string {
 	if len(d.TablesBefore(place)) == 0 {
 		return ""
 	}
-	return cmp.Or(d.SoleTable(place), mixedTables)
+	return cmp.Or(d.SoleTable(place), MixedTables)
 }

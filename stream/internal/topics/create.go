@@ -85,7 +85,7 @@ func (c *Creator) InternalTopics() []client.NewTopic {
 	}
 	for _, s := range c.topics.Plan().SubTopologies {
 		for _, spec := range s.Logged() {
-			add(plan.ChangelogTopic(c.app, spec), c.topics.TaskCount(s.ID), plantopic.Config(changelogPolicy(spec)))
+			add(plan.ChangelogTopic(c.app, spec), c.topics.TaskCount(s.ID), plantopic.ChangelogConfig(spec.Kind))
 		}
 	}
 	return slices.SortedFunc(maps.Values(byName), func(a, b client.NewTopic) int { return cmp.Compare(a.Name, b.Name) })

@@ -19,18 +19,6 @@ import (
 	"github.com/leatlog/leat/stream/report"
 )
 
-// changelogPolicy returns the cleanup policy of a changelog. Nothing is deleted by age or size. But the app deletes
-// expired windows, and Kafka allows that only with the policy "delete".
-func changelogPolicy(spec state.Spec) string {
-	switch {
-	case spec.Kind.Expires():
-		return "compact,delete"
-	case spec.Kind == state.Events: // compaction would keep only the last event of each key
-		return "delete"
-	}
-	return "compact"
-}
-
 // storeOf returns the store that has a topic as its changelog, or the zero value if there is none.
 func (c *Creator) storeOf(topic string) state.Spec {
 	for i := range c.topics.Plan().SubTopologies {

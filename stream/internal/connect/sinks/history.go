@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/security/redact"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology/sink"
@@ -26,7 +27,7 @@ func (w *writer) readCommitted(ctx context.Context, topic [16]byte) (int64, chec
 	if err != nil {
 		return 0, checkpoint.Sink{}, err
 	}
-	saved, err := checkpoint.DecodeSink(offsets[w.partition].Metadata)
+	saved, err := legacy.DecodeSink(offsets[w.partition].Metadata)
 	if err != nil {
 		err = plantopic.RefuseCheckpoint(w.cfg.App, w.partition, err)
 		w.cfg.Monitor.Fail(w.explain(err))

@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/stream/internal/process/coalesce"
 )
 
@@ -68,7 +68,7 @@ func (s *server) readView(ctx context.Context) (*view, error) {
 	}
 	v := &view{Snapshot: snapshot, writers: map[client.Partition]standing{}}
 	for p, offset := range offsets {
-		saved, err := checkpoint.DecodeSink(offset.Metadata)
+		saved, err := legacy.DecodeSink(offset.Metadata)
 		if err != nil {
 			return nil, err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/topology/sink"
 )
 
@@ -64,7 +65,7 @@ func (w *writer) readAllCommitted(ctx context.Context) ([]checkpoint.Sink, error
 	}
 	checkpoints := make([]checkpoint.Sink, len(partitions))
 	for p, offset := range offsets {
-		saved, err := checkpoint.DecodeSink(offset.Metadata)
+		saved, err := legacy.DecodeSink(offset.Metadata)
 		if err != nil {
 			return nil, plantopic.RefuseCheckpoint(w.cfg.App, p, err)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/state/badger"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
@@ -77,6 +78,10 @@ func (p Program) checkStores(ctx context.Context, entity string) error {
 	lost, err := catalog.LostStores(ctx, p.Client, entity)
 	if err != nil || lost == "" {
 		return err
+	}
+	h, err := plantopic.ReadHistory(ctx, p.Client, p.App)
+	if errors.Is(err, manifest.ErrFirstFormat) || h.Unfinished.Kind == transition.Conversion { // the conversion creates those topics
+		return nil
 	}
 	return fmt.Errorf("%s: see docs/operations/lost-topics.md for how to limit the damage; to accept the loss, stop the app "+
 		"and run its program with `--import-events %s=%s --accept-lost-records`, which keeps all events", lost, entity, os.DevNull)

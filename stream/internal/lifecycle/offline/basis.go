@@ -64,6 +64,17 @@ func (a App) ReadStopped(ctx context.Context) (*Basis, error) {
 	return b, err
 }
 
+// ReadUnconverted is like [App.ReadStopped] for an app whose record r has a manifest that this release can't read. converted
+// stands in for that manifest.
+func (a App) ReadUnconverted(ctx context.Context, r transition.Record, converted *manifest.Manifest) (_ *Basis, err error) {
+	if err := a.checkStopped(ctx); err != nil {
+		return nil, err
+	}
+	b := &Basis{History: plantopic.History{Record: r, Manifest: converted}, app: a}
+	b.Offsets, err = b.readOffsets(ctx)
+	return b, err
+}
+
 // ReadWithOffsets is like [App.ReadStopped], but the app may be running. It doesn't wait for open transactions, because a
 // busy app almost always has one.
 func (a App) ReadWithOffsets(ctx context.Context) (*Basis, error) {
@@ -91,6 +102,9 @@ func (a App) checkStopped(ctx context.Context) error { return CheckStopped(ctx, 
 func (b *Basis) CheckReplaceable() error {
 	if u := b.Unfinished; u.Kind == transition.Rescale && len(u.Filled) > 0 && !b.Copied {
 		return fmt.Errorf("the app's entities or Permanent stores are half moved, because %w", u.Refusal())
+	}
+	if u := b.Unfinished; u.Kind == transition.Conversion && len(u.Filled) > 0 && !b.Copied {
+		return fmt.Errorf("the app's entities are half converted, because %w", u.Refusal())
 	}
 	return nil
 }

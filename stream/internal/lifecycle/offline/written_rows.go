@@ -9,9 +9,9 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
@@ -50,7 +50,7 @@ func DeliveredKey(id string, partition int32) string { return fmt.Sprintf("%s/%d
 func (b *Basis) Delivered() map[string]int64 {
 	delivered := map[string]int64{}
 	for p, o := range b.Offsets {
-		if saved, err := checkpoint.DecodeSink(o.Metadata); err == nil && saved.Topic != "" { // an unreadable checkpoint proves nothing
+		if saved, err := legacy.DecodeSink(o.Metadata); err == nil && saved.Topic != "" { // an unreadable checkpoint proves nothing
 			delivered[DeliveredKey(saved.ID(), p.Partition)] = o.Offset
 		}
 	}

@@ -21,6 +21,8 @@ type CompareOptions struct {
 	Admitted bool
 	// AtLeastOnce is [deploy.History.AtLeastOnce].
 	AtLeastOnce bool
+	// Planned is set if the running manifest comes from a conversion that has yet to create some of its topics.
+	Planned bool
 }
 
 // Compare compares a program's plan with the plan that its app ran last. running may be nil. Unlike
@@ -30,6 +32,8 @@ func Compare(ctx context.Context, c *client.Client, running, program *manifest.M
 	var structure uint64
 	if running.IsRecorded() {
 		structure = deploy.Structure(running) // before ForgetDeleted, so that it matches the running processes
+	}
+	if running.IsRecorded() && !o.Planned {
 		if err := ForgetDeleted(ctx, c, running); err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/state"
 )
 
 const (
@@ -50,6 +51,18 @@ func Config(policy string) map[string]string {
 	maps.Copy(config, everyInternal)
 	maps.Copy(config, ownChoice)
 	return config
+}
+
+// ChangelogConfig returns the settings of a changelog. Nothing is deleted by age or size. But the app deletes expired
+// windows, and Kafka allows that only with the policy "delete".
+func ChangelogConfig(kind state.Kind) map[string]string {
+	switch {
+	case kind.Expires():
+		return Config("compact,delete")
+	case kind == state.Events: // compaction would keep only the last event of each key
+		return Config("delete")
+	}
+	return Config("compact")
 }
 
 // olderConfigs returns fallback settings to try, in order, if the cluster rejects a new topic's settings. The first

@@ -73,7 +73,8 @@ func ReadHistory(ctx context.Context, c *client.Client, app string) (h History, 
 		if isCopy := i >= 0 && !atHome && r.Value != nil; isCopy && len(copies) < maxAttempts {
 			copies[key] = true
 		}
-		if atHome && h.Manifest != nil && IsLifecycleKey(app, key) {
+		holdsManifest := IsLifecycleKey(app, key) || (key == app && h.Record.Generation == 0) // see package legacy
+		if atHome && h.Manifest != nil && holdsManifest {
 			h.AtHome = true
 		}
 		return nil

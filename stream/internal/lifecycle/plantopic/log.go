@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
@@ -50,8 +50,8 @@ type logContents struct {
 	value    []byte
 	// attempts has the revision of each key that has no tombstone yet.
 	attempts map[string]int64
-	// hasOldRecord is set if Leat 0.1 has written to the topic.
-	hasOldRecord bool
+	// markers stand in for the record until the first commit, if a release before 0.2 has run the app.
+	markers legacy.Markers
 }
 
 // maxAttempts bounds a reader's memory. The console reads plan topics inside a broker, and any client can write them.
@@ -66,16 +66,6 @@ func lifecyclePrefix(app string) string { return app + "/lifecycle/" }
 
 // IsLifecycleKey reports whether a key in an app's plan topic belongs to its [Log].
 func IsLifecycleKey(app, key string) bool { return strings.HasPrefix(key, lifecyclePrefix(app)) }
-
-// IsOldKey reports whether Leat 0.1 kept an app's manifest or one of its markers under a key. Leat 0.2 converts those
-// records with its first commit, but doesn't delete them.
-func IsOldKey(app, key string) bool {
-	suffix, hasPrefix := strings.CutPrefix(key, app)
-	return hasPrefix && slices.Contains([]string{"", "/formats", "/savepoint", "/rescale", "/pruning"}, suffix)
-}
-
-// lockout is what Leat 0.2 writes in place of 0.1's manifest, even for an app that 0.1 has never run.
-const lockout = `{"format":3}`
 
 // Read implements [transition.Log]. It fetches only what is new. While there is no plan topic, it returns the last record
 // that it has seen, so a running app survives the topic's deletion.
@@ -92,6 +82,10 @@ func (l *Log) Read(ctx context.Context) (r transition.Record, err error) {
 			return r, invalidRecord(fmt.Errorf("the record %.200q is invalid: %w", l.seen.key, err))
 		}
 	}
+	r, err = l.seen.markers.Complete(r, func() (plan.Offsets, error) { return committedOffsets(ctx, l.client, l.app) })
+	if err != nil {
+		return transition.Record{}, withWayOut(err)
+	}
 	// Much code takes the app's ID from its manifest, and would act on the other app. Other faults are left to decodeManifest.
 	var named struct {
 		Format int
@@ -99,9 +93,6 @@ func (l *Log) Read(ctx context.Context) (r transition.Record, err error) {
 	}
 	if json.Unmarshal(r.Manifest, &named) == nil && named.Format == manifest.Format && named.App != l.app {
 		return transition.Record{}, invalidRecord(fmt.Errorf("it belongs to app %.100q", named.App))
-	}
-	if r.Generation == 0 && l.seen.hasOldRecord { // otherwise the app would look as if it had never run
-		return r, manifest.ErrOldManifest
 	}
 	r.Revision = l.seen.revision
 	return r, nil
@@ -123,8 +114,8 @@ func withWayOut(err error) error {
 
 // Swap implements [transition.Log]. The plan topic must exist.
 func (l *Log) Swap(ctx context.Context, next transition.Record) error {
-	if hasTooManyElements(next.Manifest) { // nobody could read it again
-		return fmt.Errorf("the program's description exceeds the limit of %d elements: remove operators or rules, or split the app", maxCommas)
+	if manifest.CheckSize(next.Manifest) != nil { // nobody could read it again
+		return fmt.Errorf("the program's description exceeds the limit of %d elements: remove operators or rules, or split the app", manifest.MaxElements)
 	}
 	var value bytes.Buffer
 	encoder := json.NewEncoder(&value)
@@ -152,7 +143,37 @@ func (l *Log) Swap(ctx context.Context, next transition.Record) error {
 	if l.seen.key != key {
 		return transition.ErrConflict
 	}
-	return nil
+	return l.lockOut(ctx, next)
+}
+
+// LockOutOldReleases keeps the releases before 0.2 from running an app whose record r has had a commit. [Log.Swap] does
+// that too, but its caller may have been killed.
+func (l *Log) LockOutOldReleases(ctx context.Context, r transition.Record) error {
+	if err := l.turn.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer l.turn.Release(1)
+	return l.lockOut(ctx, r)
+}
+
+func (l *Log) lockOut(ctx context.Context, r transition.Record) error {
+	if !l.seen.markers.NeedsLockout(r) {
+		return nil
+	}
+	if err := Write(ctx, l.client, l.app, l.app, []byte(legacy.Lockout), time.Now()); err != nil {
+		return err
+	}
+	return l.catchUp(ctx)
+}
+
+// committedOffsets returns an app's committed offsets without their checkpoints.
+func committedOffsets(ctx context.Context, c *client.Client, app string) (plan.Offsets, error) {
+	fetched, err := c.CommittedSoFar(ctx, app, nil)
+	offsets := plan.Offsets{}
+	for p, o := range fetched {
+		offsets.Set(p.Topic, p.Partition, o.Offset)
+	}
+	return offsets, err
 }
 
 // catchUp reads until the topic's end stands still. A single pass could miss the current record, if that were replaced and
@@ -195,9 +216,7 @@ func (l *Log) catchUp(ctx context.Context) error {
 
 func (c *logContents) add(app string, r *plan.Record) {
 	key := string(r.Key)
-	if IsOldKey(app, key) && r.Value != nil && string(r.Value) != lockout {
-		c.hasOldRecord = true
-	}
+	c.markers.Add(app, key, r.Value)
 	suffix, hasPrefix := strings.CutPrefix(key, lifecyclePrefix(app))
 	number, _, _ := strings.Cut(suffix, "/")
 	revision, err := strconv.ParseInt(number, 10, 64)

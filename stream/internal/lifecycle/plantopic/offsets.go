@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -51,7 +52,7 @@ func SalvageOffsets(fetched map[client.Partition]client.Offset) Offsets {
 	for p, o := range fetched {
 		commit := checkpoint.Commit{Offset: o.Offset, LeaderEpoch: o.LeaderEpoch}
 		commit.Foreign = !checkpoint.IsCheckpoint(o.Metadata)
-		commit.Checkpoint, commit.Unreadable = checkpoint.Decode(o.Metadata)
+		commit.Checkpoint, commit.Unreadable = legacy.DecodeCheckpoint(o.Offset, o.Metadata)
 		offsets[p] = commit
 	}
 	return offsets

@@ -175,18 +175,13 @@ func ManifestOf(r transition.Record) (*manifest.Manifest, error) {
 	return m, nil
 }
 
-// maxCommas bounds the memory of a decoded manifest. The console decodes manifests inside a broker, and any client can write them.
-const maxCommas = 1 << 17
-
-func hasTooManyElements(encoded []byte) bool { return bytes.Count(encoded, []byte(",")) > maxCommas }
-
 // decodeManifest returns a record's manifest, or nil. After a reset, that manifest describes no program.
 func decodeManifest(r transition.Record) (*manifest.Manifest, error) {
 	if r.Manifest == nil {
 		return nil, nil
 	}
-	if hasTooManyElements(r.Manifest) {
-		return nil, invalidRecord(fmt.Errorf("it has more than %d elements", maxCommas))
+	if err := manifest.CheckSize(r.Manifest); err != nil {
+		return nil, withWayOut(err)
 	}
 	m, err := manifest.Decode(r.Manifest)
 	return m, withWayOut(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/security/printable"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -37,7 +38,9 @@ type Unfinished struct {
 }
 
 // leavingWork lists the kinds of operations that can be unfinished.
-var leavingWork = []transition.Kind{transition.Reset, transition.Restore, transition.Rescale, transition.Prune, transition.Move}
+var leavingWork = []transition.Kind{
+	transition.Reset, transition.Restore, transition.Rescale, transition.Prune, transition.Move, transition.Conversion,
+}
 
 // UnfinishedOf returns the unfinished operation in an app's record.
 func UnfinishedOf(app string, r transition.Record) (Unfinished, error) {
@@ -65,6 +68,8 @@ func (u Unfinished) Command() string {
 			u.Dir = "DIR"
 		}
 		return fmt.Sprintf("`leat app restore %s`", printable.Arg(u.Dir))
+	case transition.Conversion:
+		return "the program"
 	case transition.Rescale:
 		var detail struct{ To int32 }
 		if err := u.DecodeDetail(&detail); err != nil {
@@ -107,15 +112,17 @@ func HeartbeatKey(app string) string { return lifecyclePrefix(app) + "heartbeat"
 // LocationPrefix begins the keys of the notes that say where an app's archives were written. They describe files that outlive a reset.
 func LocationPrefix(app string) string { return app + "/location/" }
 
-// ClearNotes calls write with the records that leave only the [Log] and the notes under [LocationPrefix] in an app's plan topic.
-// It writes those notes again, so that a topic that a mirror has filled no longer counts as [History.Copied].
+// ClearNotes calls write with the records that leave only the [Log], a [legacy.Lockout] and the notes under [LocationPrefix]
+// in an app's plan topic. It writes those notes again, so that a topic that a mirror has filled no longer counts as [History.Copied].
 func ClearNotes(ctx context.Context, c *client.Client, app string, write func(key string, value []byte) error) error {
 	values := map[string][]byte{}
 	_, err := c.ReadToEnd(ctx, client.Partition{Topic: plan.ManifestTopicName(app)}, 0, func(r *plan.Record) error {
 		// Existing tombstones don't count, because they may belong to an aborted transaction.
 		if key := string(r.Key); r.Value != nil && !IsLifecycleKey(app, key) {
 			values[key] = nil
-			if strings.HasPrefix(key, LocationPrefix(app)) {
+			if key == app {
+				values[key] = []byte(legacy.Lockout)
+			} else if strings.HasPrefix(key, LocationPrefix(app)) {
 				values[key] = slices.Clone(r.Value)
 			}
 		}

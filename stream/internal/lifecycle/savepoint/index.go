@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
@@ -71,8 +72,8 @@ type offset struct {
 
 func (o *offset) decode() error {
 	var taskErr, sinkErr error
-	o.saved, taskErr = checkpoint.Decode(o.Metadata)
-	o.sink, sinkErr = checkpoint.DecodeSink(o.Metadata)
+	o.saved, taskErr = legacy.DecodeCheckpoint(o.Offset, o.Metadata)
+	o.sink, sinkErr = legacy.DecodeSink(o.Metadata)
 	return errors.Join(taskErr, sinkErr)
 }
 
@@ -152,6 +153,8 @@ type part struct {
 	File    string `json:"file,omitempty"`
 	Bytes   int64  `json:"bytes,omitempty"`
 	Sum     []byte `json:"sha256,omitempty"`
+	// at is the position of the records in File. It is 0 unless the index has format 1.
+	at int64
 }
 
 func (t *topic) partition(i int) client.Partition {
@@ -225,12 +228,12 @@ func readIndex(dir string) (*index, error) {
 		return nil, fmt.Errorf("there is no complete savepoint: check the directory, or run the save again if it was interrupted: %w", err)
 	}
 	var e envelope
-	x := &index{}
-	if json.Unmarshal(content, &e) != nil || e.Sum != fmt.Sprintf("%x", sha256.Sum256(e.Index)) || json.Unmarshal(e.Index, x) != nil {
+	if json.Unmarshal(content, &e) != nil || e.Sum != fmt.Sprintf("%x", sha256.Sum256(e.Index)) {
 		return nil, errDamaged(indexFile)
 	}
-	if x.Format == 1 {
-		return nil, errors.New("the savepoint was written by Leat 0.1: restore it with Leat 0.2, and run the app with 0.2 first")
+	x, err := decodeIndex(e.Index)
+	if err != nil {
+		return nil, err
 	}
 	if x.Format != format || len(x.Apps) == 0 {
 		return nil, fmt.Errorf("the savepoint has format %d, but this program knows format %d: use the version of Leat that wrote it", x.Format, format)

@@ -163,7 +163,7 @@ func (p *part) verify(dir string) error {
 		return fmt.Errorf("the savepoint is not complete: copy it again: %w", err)
 	}
 	sum := sha256.New()
-	if _, err = io.Copy(sum, io.NewSectionReader(file, 0, p.Bytes)); err == nil && !bytes.Equal(sum.Sum(nil), p.Sum) {
+	if _, err = io.Copy(sum, io.NewSectionReader(file, p.at, p.Bytes)); err == nil && !bytes.Equal(sum.Sum(nil), p.Sum) {
 		err = errDamaged(p.File)
 	}
 	return errors.Join(err, file.Close())
@@ -179,7 +179,7 @@ func eachSaved(dir string, p *part, from int64, f func(*plan.Record) error) erro
 		return err
 	}
 	defer file.Close()
-	decoder, err := zstd.NewReader(io.NewSectionReader(file, 0, p.Bytes), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(windowBytes))
+	decoder, err := zstd.NewReader(io.NewSectionReader(file, p.at, p.Bytes), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(windowBytes))
 	if err != nil {
 		return err
 	}

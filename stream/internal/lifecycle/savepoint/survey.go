@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
@@ -184,7 +185,7 @@ func readNotes(ctx context.Context, c *client.Client, id string) (map[string]str
 	err := c.ReadCommitted(ctx, client.Partition{Topic: plan.ManifestTopicName(id)}, 0, client.LatestOffset, func(r *plan.Record) error {
 		name, ok := strings.CutPrefix(string(r.Key), id+"/")
 		switch name, _, _ = strings.Cut(name, "/"); {
-		case !ok, plantopic.IsLifecycleKey(id, string(r.Key)), plantopic.IsOldKey(id, string(r.Key)):
+		case !ok, plantopic.IsLifecycleKey(id, string(r.Key)), legacy.IsKey(id, string(r.Key)):
 		case name == "stalls", name == "intent", name == "skip", name == "consumed", name == "delivered":
 		case r.Value == nil:
 			delete(notes, string(r.Key))
@@ -210,9 +211,6 @@ func (s *save) addApp(ctx context.Context, id string) error {
 	}
 	ctx = client.WithScope(ctx, limits.Check)
 	a, basis, err := s.readApp(ctx, id)
-	if _, isRebuild := plan.RebuildOwner(id); isRebuild && errors.Is(err, manifest.ErrOldManifest) {
-		return nil // Leat 0.1 has abandoned the rebuild, and the app's next rebuild will remove it
-	}
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/downstream"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade"
 	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/report"
 )
@@ -44,6 +45,14 @@ func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
 	missing, err := c.missingOutputs(ctx)
 	if err != nil {
 		return nil, err
+	}
+	r, err := c.lifecycle.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if upgrade.IsNeeded(r, c.App, c.Topics.Plan()) {
+		_, compared, err := c.compareConverted(ctx, r, missing...)
+		return compared, err
 	}
 	if err := c.layOutAsRecorded(ctx, missing...); err != nil {
 		return nil, err
@@ -174,11 +183,8 @@ func (c *Checker) judge(ctx context.Context, v *verdict, at stage) (err error) {
 	if err := c.compare(ctx, v, at); err != nil {
 		return err
 	}
-	if v.compared.Refusal != "" {
-		return &report.PlanError{Differences: []string{v.compared.Refusal}}
-	}
-	if v.compared.Class == deploy.Incompatible {
-		return refusal(v.compared.Differences)
+	if err := refusalOf(v.compared); err != nil {
+		return err
 	}
 	v.change = v.compared.Change.From(v.previous)
 	if err := c.checkRestore(ctx, v.previous, v.change, v.commits); err != nil {
@@ -233,15 +239,23 @@ func (c *Checker) compare(ctx context.Context, v *verdict, at stage) error {
 	if err != nil || at != firstStage {
 		return err
 	}
-	if err := plantopic.CheckNeighbours(ctx, c.Client, v.manifest); errors.Is(err, plantopic.ErrSharedTopic) {
-		v.compared.Refuse(err.Error())
-	} else if err != nil {
+	if err := c.compareNeighbours(ctx, v.compared, v.manifest); err != nil {
 		return err
 	}
 	unread, err := c.unreadUpdates(ctx, v.compared.Rebuild)
 	v.compared.Amend(unread)
 	v.compared.Amend(c.unhashedKeys(ctx, v.compared.Differences))
 	v.compared.Amend(c.misplacedKeys(ctx, v.commits, v.compared.Rebuild))
+	return err
+}
+
+// compareNeighbours adds a refusal to compared if the program would share one of its topics with another app.
+func (c *Checker) compareNeighbours(ctx context.Context, compared *deploy.Comparison, program *manifest.Manifest) error {
+	err := plantopic.CheckNeighbours(ctx, c.Client, program)
+	if errors.Is(err, plantopic.ErrSharedTopic) {
+		compared.Refuse(err.Error())
+		return nil
+	}
 	return err
 }
 
@@ -293,6 +307,17 @@ func CompareManifests(ctx context.Context, c *client.Client, old, program *manif
 		return compared, nil
 	}
 	return compared, downstream.Compare(ctx, c, compared, accepted)
+}
+
+// refusalOf returns the error for a start after a comparison, or nil if the program may run.
+func refusalOf(compared *deploy.Comparison) error {
+	switch {
+	case compared.Refusal != "":
+		return &report.PlanError{Differences: []string{compared.Refusal}}
+	case compared.Class == deploy.Incompatible:
+		return refusal(compared.Differences)
+	}
+	return nil
 }
 
 // refusal returns the error for a start with these differences.

@@ -39,7 +39,7 @@ func (d *Deployer) amendPlan(ctx context.Context, hasTasks bool) (verdict, error
 		}
 		canWait := !hasTasks && !v.restructures
 		if !r.IsVacant() && (canWait || bytes.Equal(v.encoded, r.Manifest)) {
-			return v, nil
+			return v, d.checker.lifecycle.LockOutOldReleases(ctx, r)
 		}
 		if err := d.createBeforeManifest(ctx, &v); err != nil {
 			return v, err

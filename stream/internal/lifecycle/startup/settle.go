@@ -107,6 +107,9 @@ func (d *Deployer) Prepare(ctx context.Context) error {
 	if err := plantopic.CheckRelease(ctx, d.Client, d.App); err != nil {
 		return err
 	}
+	if err := d.checker.awaitOldProcesses(ctx); err != nil {
+		return err
+	}
 	for began := time.Now(); ; {
 		v, err := d.checker.compareAtStart(ctx)
 		// A deploy can be refused because the app is running. But the running process may be another copy of this program

@@ -13,7 +13,7 @@
 //	deploy                     Drain <-> Hold -> Sealed -> commit
 //	rescale by a deploy        Drain <-> Hold -----------> commit -> Finish
 //	reset, restore, move                 Hold -----------> commit -> Finish
-//	rescale in place                     Hold -----------> commit -> Finish
+//	rescale in place, conversion         Hold -----------> commit -> Finish
 //	prune                                                  commit -> Finish
 //	save                                 Pause
 //

@@ -62,6 +62,8 @@ const (
 	Restore Kind = "restore"
 	Rescale Kind = "rescale"
 	Prune   Kind = "prune"
+	// Conversion rewrites an app from before 0.1. See package upgrade.
+	Conversion Kind = "conversion"
 	// Save only pauses the app. It never commits.
 	Save Kind = "save"
 	// Move retires an app that continues on another cluster. It is never finished here, so the app stays held until a

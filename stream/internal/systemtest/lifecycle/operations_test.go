@@ -301,8 +301,8 @@ func TestInterruptedRestoreOfTwoApps(t *testing.T) {
 	c.expect(c.values(out.Name), "ab ab abc")
 }
 
-// Leat 0.2 converts the records of 0.1 with its first commit, and leaves them in the plan topic.
-func TestRecordsOfVersion01NeedACommit(t *testing.T) {
+// The markers of 0.1 count until the app's first commit, and stay in the plan topic.
+func TestMarkersOfVersion01(t *testing.T) {
 	slow.Extra(t)
 	t.Parallel()
 	records := map[string]string{
@@ -310,12 +310,13 @@ func TestRecordsOfVersion01NeedACommit(t *testing.T) {
 		"shop/savepoint": `{"state":"retired","dir":"d"}`,
 		"shop/formats":   `{"format":2,"app":"shop"}`,
 	}
-	for key, value := range records {
+	refusals := map[string]string{"shop": "was interrupted in a reset", "shop/savepoint": "undo the move with `leat app restore d`"}
+	for key, refusal := range refusals {
 		c := newCluster(t).create(1, in.Name, out.Name)
 		get(offline.CreateTopic(t.Context(), c.client, plantopic.Describe("shop", -1)))(t)
-		c.must(plantopic.Write(t.Context(), c.client, "shop", key, []byte(value), time.Now()))
+		c.must(plantopic.Write(t.Context(), c.client, "shop", key, []byte(records[key]), time.Now()))
 		c.send("a")
-		c.wantError(c.try(joined()), "run the app with Leat 0.2 first")
+		c.wantError(c.try(joined()), refusal)
 		if written := c.read(client.Partition{Topic: "shop-plan"}); len(written) != 1 {
 			t.Errorf("after the refusal of %s, the plan topic has %d records", key, len(written))
 		}

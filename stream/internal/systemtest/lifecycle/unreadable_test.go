@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	olderCheckpoint   = "leat2:98:1:"
+	olderCheckpoint   = "leat0:98:1:" // no release has had this format
 	damagedCheckpoint = "leat3:damaged"
 )
 

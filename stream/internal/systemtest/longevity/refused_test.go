@@ -6,10 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 
@@ -21,96 +19,11 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 )
 
-const (
-	// unconvertedData was written by Leat 0.1, and hasn't run under 0.2. TestUpgrade has the same data after such a run.
-	unconvertedData = "testdata/refused/0.1.zip"
-	// readableData is a release's data. The tests below make a part of it unreadable, and follow the advice in the refusals.
-	readableData = "testdata/0.2.zip"
-)
-
-func TestAppsOfVersion01AreRefused(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, extract(t, unconvertedData))
-	before := s.contents()
-	for _, app := range apps {
-		config := s.config
-		config.AppID = app
-		s.wantConversionFirst(s.command(t.Context(), app))
-		s.wantConversionFirst(s.command(t.Context(), app, "--save", t.TempDir()))
-		_, err := admin.Reset(t.Context(), config, admin.ResetOptions{})
-		s.wantConversionFirst(err)
-		_, err = admin.Prune(t.Context(), config, admin.PruneOptions{})
-		s.wantConversionFirst(err)
-	}
-	s.wantUnchanged(before)
-}
-
-func TestSavepointsOfVersion01AreRefused(t *testing.T) {
-	t.Parallel()
-	dir := extract(t, unconvertedData)
-	s := newSite(t, t.TempDir())
-	before := s.contents()
-	for _, app := range apps {
-		s.wantConversionFirst(s.command(t.Context(), app, "--restore", filepath.Join(dir, "savepoints", app), "--yes"))
-	}
-	s.wantUnchanged(before)
-}
-
-func (s *site) wantConversionFirst(err error) {
-	s.t.Helper()
-	if !strings.Contains(fmt.Sprint(err), "Leat 0.1") || !strings.Contains(err.Error(), "0.2 first") {
-		s.t.Errorf("got %v, want a refusal that asks for a run with 0.2", err)
-	}
-}
-
-// contents describes the topics, the apps' offsets and the files in the apps' state directories.
-func (s *site) contents() map[string]any {
-	ctx := s.t.Context()
-	c := s.client()
-	found := map[string]any{}
-	topics, err := c.Topics(ctx)
-	must(s.t, err)
-	for name, topic := range topics {
-		if strings.HasPrefix(name, "__") { // the broker creates and writes these by itself
-			continue
-		}
-		found["ends of "+name], err = c.ListOffsets(ctx, topic.All(), client.LatestOffset, false)
-		must(s.t, err)
-		found["settings of "+name], err = c.TopicConfigs(ctx, name)
-		must(s.t, err)
-	}
-	for _, app := range apps {
-		found["offsets of "+app], err = c.CommittedSoFar(ctx, app, nil)
-		must(s.t, err)
-	}
-	stateDirs, err := filepath.Glob(filepath.Join(s.dir, "apps", "*", "*", "state"))
-	must(s.t, err)
-	for _, dir := range stateDirs {
-		must(s.t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-			if err == nil && !entry.IsDir() && entry.Name() != "running" { // every failed start leaves that marker
-				found[path], err = os.ReadFile(path)
-			}
-			return err
-		}))
-	}
-	return found
-}
-
-func (s *site) wantUnchanged(before map[string]any) {
-	s.t.Helper()
-	after := s.contents()
-	for name, now := range after {
-		if !reflect.DeepEqual(now, before[name]) {
-			s.t.Errorf("%s: got %v, want %v", name, now, before[name])
-		}
-	}
-	if len(after) != len(before) {
-		s.t.Errorf("there are %d topics, offsets and files, want %d", len(after), len(before))
-	}
-}
+// readableData is a release's data. The tests below make a part of it unreadable, and follow the advice in the refusals.
+const readableData = "testdata/0.2.zip"
 
 // withOlderCheckpoints gives the task checkpoints in a text a format that Leat doesn't read.
-func withOlderCheckpoints(text string) string { return strings.ReplaceAll(text, "leat3:", "leat2:") }
+func withOlderCheckpoints(text string) string { return strings.ReplaceAll(text, "leat3:", "leat0:") }
 
 func TestOlderCheckpointsNeedAReset(t *testing.T) {
 	t.Parallel()
@@ -130,7 +43,7 @@ func TestOlderCheckpointsNeedAReset(t *testing.T) {
 }
 
 // Only the rollup's state has an older format. The other apps must continue as they are.
-func TestOlderRollupNeedsAReset(t *testing.T) {
+func TestOlderRollupStartsEmpty(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	s := newSite(t, extract(t, readableData))
@@ -139,18 +52,15 @@ func TestOlderRollupNeedsAReset(t *testing.T) {
 	must(t, err)
 	older := bytes.ReplaceAll(record.Manifest, []byte("rollup-3"), []byte("rollup-2"))
 	must(t, transition.Amend(t.Context(), log, record, record.Program, older))
-	if err := s.command(t.Context(), "rollup"); err == nil || !strings.Contains(err.Error(), "rollup-2") {
-		t.Fatalf("got %v, want a refusal that names the format", err)
+	if err := s.command(t.Context(), "rollup"); err == nil || !strings.Contains(err.Error(), "--accept-lost-records") {
+		t.Fatalf("got %v, want a refusal that says how to accept the loss", err)
 	}
-	config := s.config
-	config.AppID = "rollup"
-	_, err = admin.Reset(t.Context(), config, admin.ResetOptions{})
-	must(t, err)
+	must(t, s.command(t.Context(), "rollup", "--accept-lost-records", "--drain"))
 
 	defer s.start(apps...)()
 	s.finishDeposits()
-	const restartedTotal = `job:requests_total:total1m{job="api"} 120: 120` // the first minute was sent before the reset
-	s.awaitResults(100, 130, restartedTotal, `gauges:queue_length:max1m{job="api"} 120: 930`)
+	// The rollup begins at second 100, so it leaves out the second minute. Each of the two counters grows by one a second.
+	s.awaitResults(100, 190, `job:requests_total:total1m{job="api"} 180: 160`, `gauges:queue_length:max1m{job="api"} 180: 870`)
 }
 
 func TestSavepointWithOlderCheckpointsIsRefused(t *testing.T) {
