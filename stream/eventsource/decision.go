@@ -103,8 +103,9 @@ func (d *Decision) Record(events ...any) error {
 // Send sends a command to a key of the entity that was registered for the command's type with [Entity.Outcome] or
 // [Entity.Sends]. Commands for the same key arrive in order.
 //
-// If the key is invalid or the command is too large or too deeply nested, the decision still succeeds, and the command's outcome is
-// [ErrInvalid]. This keeps bad user input from blocking a saga.
+// If the key is invalid, or the command exceeds 256 KiB or 256 levels of JSON, the decision still succeeds, and the command's
+// outcome is [ErrInvalid]. This keeps bad user input from blocking a saga. If the command even exceeds 512 KiB or 9,990 levels, the
+// outcome can't repeat it, and its Command is the zero value. A command that encoding/json can't encode is misuse.
 func (d *Decision) Send(key string, command any) {
 	target := d.def.targets[reflect.TypeOf(command)]
 	if target == nil {
@@ -117,13 +118,11 @@ func (d *Decision) Send(key string, command any) {
 	to := entityinfo.Step{Entity: target.name, Key: key}
 	if invalid := m.checkNew(key); invalid != nil { // the command can't be delivered, so send the saga an ErrInvalid outcome instead
 		to = entityinfo.Step{Entity: d.def.name, Key: d.Key}
+		m = m.carriable(maxDecisionBytes) // this outcome has no events, so the command may take their room
 		m.Kind = kindOutcome
 		m.Entity = target.name
 		m.Key = shorten(key)
 		m.Outcome = &reply{Error: refuse(codeInvalid, "%s", invalid)}
-		if checkStorable("the command", m.Data) != nil {
-			m.Data = nil
-		}
 	}
 	d.add(effect{value: Sent{key, command}, message: m, to: to}, err)
 }
@@ -169,7 +168,10 @@ func (d *Decision) add(e effect, err error) {
 	if e.encoded == nil {
 		e.message.Metadata = d.metadata
 	}
-	d.size += len(e.encoded) + len(e.message.Data) + e.message.Metadata.size()
+	d.size += len(e.encoded) + e.message.Metadata.size()
+	if e.message.Kind != kindOutcome { // a command that Send has refused must not fail the decision
+		d.size += len(e.message.Data)
+	}
 	if err == nil && d.size > maxDecisionBytes {
 		err = fmt.Errorf("the decision has more than %d bytes: keep large data elsewhere, and record its address", maxDecisionBytes)
 	}

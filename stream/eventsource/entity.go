@@ -192,7 +192,7 @@ func (e *Entity[S]) Timeout[T any](decide func(S, *Decision, T) error) *Entity[S
 
 // Outcome is the result of a command that a saga sent with [Decision.Send].
 type Outcome[C any] struct {
-	// Key and Command are the arguments of [Decision.Send].
+	// Key and Command are the arguments of [Decision.Send], which says when an invalid Command is left out.
 	Key     string
 	Command C
 	// Version is the target key's version after the command, and Events lists the events that the command recorded.

@@ -10,12 +10,13 @@ import (
 
 // There are two kinds of limits.
 //
-// A new command must pass [message.checkNew] before Leat writes it to the commands topic. That limit is low, so that callers
-// learn of absurd input at once.
+// A new command from a client or a saga must pass [message.checkNew] before Leat writes it to the commands topic. That limit
+// is low, so that the sender learns of absurd input at once.
 //
-// A record in the topic may come from an earlier release that had no such limit, and may already have been decided. The entity
-// therefore refuses only what it couldn't store or answer. It must notice that before its first write, because a failed write
-// stops the task, which would then fail on the same record for ever.
+// A record in the topic may come from a stream, which derives it from stored data, or from an earlier release that had no such
+// limit. The entity therefore refuses only what it couldn't store or answer. It must notice that before its first write, because
+// a failed write stops the task, which would then fail on the same record for ever. [message.checkCarriable] decides that for a
+// message that arrives, and [checkStorable] for the JSON that the user's functions produce.
 
 // Size limits in bytes. The outcome message sent to a saga contains both the command and its events, so together they
 // must fit within Kafka's default 1 MiB record limit.
@@ -48,8 +49,17 @@ func checkStorable(what string, data []byte) error {
 	return nil
 }
 
-// checkCarriable returns an error if a command from the topic couldn't be parked, kept as refused, or repeated in an outcome.
-func (m *message) checkCarriable() error {
+// checkCarriable returns an error if a message couldn't be parked, kept as refused, or repeated in an outcome. A command's data
+// may have up to maxBytes.
+func (m *message) checkCarriable(maxBytes int) error {
+	if m.Kind != kindCommand {
+		// Such a message reports what has already happened, and nobody can send it again, so it gets every level that Go can
+		// encode. Only an earlier release can have sent one with more than maxStoredDepth levels of data.
+		if _, err := json.Marshal(&pendingRow{Message: *m}); err != nil {
+			return input.TooDeep("the message, which would have to be parked,", maxStoredDepth)
+		}
+		return nil
+	}
 	if err := input.CheckDepth(m.Data, "the command", maxStoredDepth); err != nil {
 		return err
 	}
@@ -58,28 +68,38 @@ func (m *message) checkCarriable() error {
 			return err
 		}
 	}
-	const longestEscape = len(`\u003c`) // encoding the data again escapes characters such as <
-	if m.Entity == "" || len(m.Data) <= maxCommandBytes/longestEscape {
+	if len(m.Data) > maxBytes {
+		return fmt.Errorf("the command has %d bytes: use at most %d", len(m.Data), maxBytes)
+	}
+	// Encoding the data again escapes characters such as <. That matters only for a saga's command, whose outcome repeats it in
+	// a commands topic. Any other command goes only to changelogs, which accept records of 8 MiB.
+	const longestEscape = len(`\u003c`)
+	if m.Entity == "" || len(m.Data) <= maxBytes/longestEscape {
 		return nil
 	}
 	escaped, err := json.Marshal(m.Data)
-	if len(escaped) > maxCommandBytes {
-		return fmt.Errorf("the command has %d bytes with its escapes: use at most %d", len(escaped), maxCommandBytes)
+	if len(escaped) > maxBytes {
+		return fmt.Errorf("the command has %d bytes with its escapes: use at most %d", len(escaped), maxBytes)
 	}
 	return err
 }
 
-// carriable returns the message, without its content if that can't be kept.
-func (m message) carriable() message {
-	if len(m.Data) > maxCommandBytes || m.checkCarriable() != nil {
-		m.Data = nil
-		m.Unknown = nil
+// carriable returns the part of a message that the entity keeps or repeats. A command loses the fields that belong to other kinds,
+// which no check has seen. If it fails [message.checkCarriable], it also loses its content. Other messages stay whole.
+func (m *message) carriable(maxBytes int) message {
+	if m.Kind != kindCommand {
+		return *m
 	}
-	return m
+	own := message{ID: m.ID, Cause: m.Cause, Metadata: m.Metadata, Type: m.Type, Expect: m.Expect, Entity: m.Entity, Key: m.Key}
+	if m.checkCarriable(maxBytes) == nil {
+		own.Data = m.Data
+		own.Unknown = m.Unknown
+	}
+	return own
 }
 
-// checkPage returns an error if stored events don't fit into a reply. Imported events can have any size, and grow when they
-// are encoded again.
+// checkPage returns an error if stored events don't fit into a reply. An import limits each event, but gives any number of them
+// the same command ID. Events that another program has written to the topic can have any size, and grow when they are encoded again.
 func checkPage(events []json.RawMessage) error {
 	encoded, err := replySerde.Append(nil, reply{Events: events})
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
@@ -27,6 +28,8 @@ type (
 	// Relay makes a saga send a Remark, and Relayed is the error that comes back.
 	Relay   struct{ Levels int }
 	Relayed struct{ Error string }
+	// Shout makes a saga send two Remarks with a text of that length.
+	Shout struct{ Bytes int }
 )
 
 func nestedIn(levels int, value any) any {
@@ -72,8 +75,7 @@ const newLimit, storedLimit = "limit of 256 levels", "limit of 9990 levels"
 
 func TestNewCommandsHaveLimits(t *testing.T) {
 	c := newCluster(t)
-	entity := newRemarks()
-	remarks, _ := c.start(entity)
+	remarks, _ := c.start(newRemarks())
 
 	if _, err := remarks.Send(c.ctx, "ann", Remark{nestedIn(255, nil)}); err != nil {
 		t.Errorf("a command at the limit: %v", err)
@@ -81,9 +83,6 @@ func TestNewCommandsHaveLimits(t *testing.T) {
 	tooDeep := Remark{nestedIn(256, nil)}
 	if _, err := remarks.Send(c.ctx, "ann", tooDeep); !errors.Is(err, eventsource.ErrInvalid) || !strings.Contains(err.Error(), newLimit) {
 		t.Errorf("the client's error is %v", err)
-	}
-	if _, err := entity.Commands().Value.Append(nil, eventsource.Command{ID: "1", Data: tooDeep}); err == nil || !strings.Contains(err.Error(), newLimit) {
-		t.Errorf("a stream's error is %v", err)
 	}
 	for _, step := range []struct {
 		body, has string
@@ -141,6 +140,7 @@ func TestDeepCommandsWithoutACallerDoNotBlockThePartition(t *testing.T) {
 		`"id":"","type":"Remark","data":%s`,
 		`"id":"4","expect":"3","data":%s`,
 		`"id":"5","kind":"event","entity":"relays","type":"Relayed","data":%s`,
+		`"id":"6","type":"Remark","entity":"relays","key":"relay","unknown":%s`,
 	} {
 		key := fmt.Sprint(i)
 		commands.Send(key, "{"+fmt.Sprintf(fields, remark(9999))+"}", s.Now())
@@ -184,11 +184,114 @@ func TestSagaLearnsThatItsCommandIsTooDeep(t *testing.T) {
 		commands.Send("ann", fmt.Sprintf(`{"id":"%d","type":"Remark","entity":"relays","key":"relay","data":%s}`, len(data), data), s.Now())
 		expectRelayed(t, events, want)
 	}
+	const notUTF8 = "\xff"
+	commands.Send("ann", `{"id":"garbled","type":"Remark","entity":"relays","key":"relay","data":{"Details":"`+notUTF8+`"}}`, s.Now())
+	expectRelayed(t, events, "<nil>")
 }
 
 func expectRelayed(t *testing.T, events *streamtest.Output[string, eventsource.Event], want string) {
 	t.Helper()
 	if got := events.Read(); len(got) != 1 || !strings.Contains(got[0].Value.Data.(Relayed).Error, want) {
 		t.Errorf("the saga has recorded %v, want the error %s", got, want)
+	}
+}
+
+// A stream's records are stored already, so an error in its serde would stop it at every restart.
+func TestStreamSendsCommandsOfAnyDepth(t *testing.T) {
+	remarks := newRemarks()
+	depths := topology.NewTopic("depths", serde.String, serde.JSON[int]())
+	top := topology.New()
+	eventsource.Add(top, remarks)
+	top.From(depths).MapValues(func(levels int) eventsource.Command {
+		return eventsource.Command{ID: fmt.Sprint(levels), Data: Remark{nestedIn(levels-1, nil)}}
+	}).To(remarks.Commands())
+	d := streamtest.New(t, top)
+	s := &script{Driver: d, t: t, replies: d.Output(topology.NewTopic("accounts-replies", serde.String, serde.String))}
+	for levels, want := range map[int]string{257: `"version":1`, 9990: `"version":1`, 9991: storedLimit, 9999: storedLimit} {
+		s.Input(depths).Send(fmt.Sprint(levels), levels, s.Now())
+		s.expectReply(want)
+	}
+}
+
+func TestSagaLearnsThatItsCommandsAreTooLarge(t *testing.T) {
+	remarks := newRemarks()
+	saga := eventsource.New[int]("saga").
+		Command(func(_ int, d *eventsource.Decision, c Shout) error {
+			d.Send("ann", Remark{strings.Repeat("a", c.Bytes)})
+			d.Send("ben", Remark{strings.Repeat("b", c.Bytes)})
+			return nil
+		}).
+		Outcome(remarks, func(_ int, d *eventsource.Decision, o eventsource.Outcome[Remark]) error {
+			text, _ := o.Command.Details.(string)
+			return d.Record(Became{fmt.Sprint(o.Key, " ", len(text), errors.Is(o.Err, eventsource.ErrInvalid))})
+		}).
+		Event(func(n int, _ Became) int { return n })
+	s := scriptOf(t, remarks, saga)
+	events := s.Output(saga.Events())
+	for size, repeated := range map[int]int{300 << 10: 300 << 10, 512 << 10: 0, 2 << 20: 0} {
+		s.Input(saga.Commands()).Send("k", eventsource.Command{ID: fmt.Sprint(size), Data: Shout{size}}, s.Now())
+		var got []any
+		for _, r := range events.Read() {
+			got = append(got, r.Value.Data)
+		}
+		if want := fmt.Sprintf("[{ann %d true} {ben %[1]d true}]", repeated); fmt.Sprint(got) != want {
+			t.Errorf("%d bytes: the saga has recorded %v, want %s", size, got, want)
+		}
+	}
+}
+
+func TestFieldsOfOtherKindsDoNotBlockThePartition(t *testing.T) {
+	s := scriptOf(t, newRemarks().Command(func(Remark, *eventsource.Decision, Approve) error { return errors.New("no") }))
+	commands := s.Input(topology.NewTopic("accounts-commands", serde.String, serde.String))
+	for i, outcome := range []string{
+		`{"value":` + remark(9998) + "}",
+		`{"state":` + remark(9998) + "}",
+		`{"events":[` + remark(9997) + "]}",
+		`{"error":{"data":` + remark(9997) + "}}",
+	} {
+		key := fmt.Sprint(i)
+		commands.Send(key, `{"id":"rejected","type":"Approve","outcome":`+outcome+"}", s.Now())
+		s.expectReplies("0 0 rejected")
+		commands.Send(key, `{"id":"parked","type":"Garble","outcome":`+outcome+"}", s.Now())
+		s.Crash()
+		s.sendRaw(key, `{"kind":"discard","id":"parked"}`)
+		s.expectReplies("0 0 failed", "0 0")
+		s.sendRaw(key, `{"id":"next","type":"Remark"}`)
+		s.expectReplies("1 1")
+	}
+}
+
+func TestResultsThatCannotBeStoredParkTheKeyIfNoCallerWaits(t *testing.T) {
+	remarks := newRemarks()
+	s := scriptOf(t, remarks, newRelays(remarks))
+	commands := s.Input(topology.NewTopic("accounts-commands", serde.String, serde.String))
+	commands.Send("ann", `{"id":"1","type":"Deepen","data":{"Levels":9990}}`, s.Now())
+	commands.Send("ben", `{"id":"1","type":"Deepen","data":{"Levels":9990},"entity":"relays","key":"relay"}`, s.Now())
+	s.expectParked("accounts", 2, storedLimit)
+	s.sendRaw("cat", `{"id":"1","type":"Remark"}`)
+	s.expectReplies("1 1")
+}
+
+func TestSagaGetsNoErrorForACommandThatIsReadAgain(t *testing.T) {
+	remarks := newRemarks()
+	relays := newRelays(remarks)
+	s := scriptOf(t, remarks, relays)
+	events := s.Output(relays.Events())
+	commands := s.Input(topology.NewTopic("accounts-commands", serde.String, serde.String))
+	send := func(id string) {
+		commands.Send("ann", `{"id":"`+id+`","type":"Remark","entity":"relays","key":"relay"}`, s.Now())
+	}
+	first := s.Now()
+	for day := range 4 { // both entities forget the first outcome
+		send(fmt.Sprint(day))
+		expectRelayed(t, events, "<nil>")
+		s.Advance(25 * time.Hour)
+	}
+	now := s.Now()
+	s.Advance(first.Sub(now))
+	send("0")
+	s.Advance(now.Sub(first))
+	if got := events.Read(); len(got) != 0 || s.Dropped("accounts", "error") != 1 {
+		t.Errorf("the saga has recorded %v, and %d commands have expired", got, s.Dropped("accounts", "error"))
 	}
 }

@@ -197,9 +197,11 @@ type commandSerde struct{ def *definition }
 
 func (commandSerde) Name() string { return commandFormat }
 
+// Append doesn't limit the nesting. A stream derives its commands from stored records, so an error here would fail its task at
+// every restart. The entity refuses a command that is too deep for it, and continues.
 func (s commandSerde) Append(dst []byte, c Command) ([]byte, error) {
-	m, err := s.def.encodeCommand("key", c)
-	if err != nil {
+	m, err := s.def.commandMessage(c)
+	if err = cmp.Or(err, m.check("key")); err != nil {
 		return dst, err
 	}
 	return appendJSON(dst, &m)

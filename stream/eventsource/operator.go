@@ -148,14 +148,18 @@ func (h *handling) report(err error) { h.c.Drop(h.explain(err)) }
 
 // dismiss replies with an error without running a handler. If a stream sent the message, it is also stored for
 // [Client.Refused].
+//
+// A saga gets no outcome. It checks its commands before it sends them, so a dismissed one is either not its own, or expired or
+// misplaced because the topic is being read again. That command has probably succeeded, and the saga may have forgotten the
+// outcome too, so an error would make it compensate for a step that has taken effect.
 func (h *handling) dismiss(code string, err error) error {
 	why := refuse(code, "%s", err)
 	h.report(err)
 	h.count(why)
 	if h.fromStream() { // the key and ID may be invalid, so store the refusal under a derived ID
-		m := message{ID: shorten(h.message.ID), Type: shorten(h.message.Type), Data: h.message.Data}.carriable()
+		m := message{ID: shorten(h.message.ID), Type: shorten(h.message.Type), Data: h.message.Data}
 		id := ownID(h.key, h.message.ID, h.message.fingerprint(h.message.Data))
-		if err := h.remember.add("", id, outcome{Fingerprint: id, Error: why, Refused: &refusedCommand{shorten(h.key), h.now, m}}); err != nil {
+		if err := h.remember.add("", id, outcome{Fingerprint: id, Error: why, Refused: &refusedCommand{shorten(h.key), h.now, m.carriable(maxCommandBytes)}}); err != nil {
 			return err
 		}
 	}
@@ -188,7 +192,7 @@ func (h *handling) take() error {
 		return err
 	}
 	if h.message.Kind == kindCommand {
-		if err := h.message.checkCarriable(); err != nil {
+		if err := h.message.checkCarriable(maxCommandBytes); err != nil {
 			return h.fail(err)
 		}
 	}
@@ -349,7 +353,7 @@ func (h *handling) conclude(r reply, effects []effect) error {
 		return h.answerCaller(r)
 	}
 	return h.sendAt(h.input, m.Entity, m.Key, message{
-		Kind: kindOutcome, ID: ownID(m.ID), Cause: m.ID, Type: m.Type, Data: m.carriable().Data,
+		Kind: kindOutcome, ID: ownID(m.ID), Cause: m.ID, Type: m.Type, Data: m.carriable(maxCommandBytes).Data,
 		Entity: h.def.name, Key: h.key, Outcome: &r, Metadata: m.Metadata,
 	})
 }
@@ -364,7 +368,7 @@ func (h *handling) rememberOutcome(id string, r reply) error {
 		}
 	}
 	if r.Error != nil && h.fromStream() {
-		first.Refused = &refusedCommand{h.key, h.now, h.message.carriable()}
+		first.Refused = &refusedCommand{h.key, h.now, h.message.carriable(maxCommandBytes)}
 		h.report(fmt.Errorf("no caller waits for this refusal, see `leat entity refused %s`: %w", h.def.name, r.Error.err()))
 	}
 	return h.remember.add(h.key, id, first)

@@ -2,7 +2,6 @@ package eventsource
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,7 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/topology"
@@ -92,10 +90,10 @@ func (a *agent) retryBy(key string, at int64) {
 // queued behind the key's earlier parked messages.
 func (h *handling) park(failure error) error {
 	k := h.parked[h.key]
-	row := &pendingRow{Message: *h.message, Since: h.now}
-	if _, err := json.Marshal(row); err != nil { // an earlier release has sent a message with all the levels that Go can encode
-		return h.fail(errors.Join(failure, input.TooDeep("the message, which would have to be parked,", maxStoredDepth)))
+	if err := h.message.checkCarriable(maxCommandBytes); err != nil {
+		return h.fail(errors.Join(failure, err))
 	}
+	row := &pendingRow{Message: h.message.carriable(maxCommandBytes), Since: h.now}
 	if k == nil && len(h.parked) >= h.def.maxParked && h.message.Kind != kindTimeout { // timeouts are exempt, since they are already stored
 		return fmt.Errorf("%w: the partition has %d parked keys and cannot park key %q too: "+
 			"deploy a fix for the errors that `leat entity parked %s` shows, or raise MaxParked; "+
