@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -53,12 +52,12 @@ type logsOwner struct {
 
 // startReplicas starts the replicas. Normally a broker deletes the logs that the metadata has taken away from it. But
 // after a recovery of the quorum, or after the node has rejoined as a new member, the metadata may know nothing of the
-// records in those logs. So the first start after either event sets them aside instead.
+// records in those logs. So the first start after either event sets them aside instead. So does a start that finds
+// no stored owner, because it can't rule either event out: the address book may be lost, or from a release before 0.1.
 func (n *Node) startReplicas(image *metadata.Image) error {
 	book := n.cfg.Membership.cfg.Book
 	owner := logsOwner{n.cfg.Membership.Outcome().Directory, image.Generation()}
-	previous := cmp.Or(book.Page().LogsOwner, logsOwner{Directory: owner.Directory})
-	if previous != owner {
+	if book.Page().LogsOwner != owner {
 		if err := n.setAsideUnassigned(); err != nil {
 			return err
 		}
