@@ -34,6 +34,8 @@ type oldRound struct {
 const (
 	oldHeaderFixed = 24 // bytes before the entries
 	oldEntryFixed  = 34 // bytes before the name
+	// sectorSize is the least that a disk writes atomically.
+	sectorSize = 512
 )
 
 // RestoreOldJournal does for a journal of release afc7905 what [OpenDirectory] does for today's: it copies the records to
@@ -56,43 +58,81 @@ func RestoreOldJournal(env Env, root string) error {
 }
 
 func decodeOldJournal(files journalFiles) (c journalContent) {
-	older, olderHasGap := decodeOldFile(files[0])
-	newer, newerHasGap := decodeOldFile(files[1])
-	if len(older) > 0 && len(newer) > 0 && older[0].sequence > newer[0].sequence {
+	older, newer := decodeOldFile(files[0]), decodeOldFile(files[1])
+	if older.first() > newer.first() {
 		older, newer = newer, older
 	}
-	hasGap := olderHasGap || newerHasGap
-	for i, round := range slices.Concat(older, newer) {
+	if len(newer.rounds) == 0 {
+		return withoutRounds(files)
+	}
+	hasGap := false
+	for i, round := range slices.Concat(older.rounds, newer.rounds) {
 		hasGap = hasGap || (i > 0 && round.sequence != c.last+1)
 		c.last = round.sequence
 		c.entries = append(c.entries, round.entries...)
+	}
+	// A round is only written once the previous one is durable, so a missing round that has a successor isn't a torn write.
+	hasGap = hasGap || max(older.highest, newer.highest) > c.last
+
+	// The next round would have followed the last one, or have begun the other file. Before that file was reused, its first
+	// block was overwritten with zeros. A crash can tear either write, but any other invalid first block is damage.
+	c.lastUnknown = startsOldRound(newer.next, c.last+1)
+	if len(older.rounds) == 0 && !isZero(older.next) {
+		isTorn := startsOldRound(older.next, c.last+1) || isZero(older.next[:min(len(older.next), sectorSize)])
+		c.lastUnknown = c.lastUnknown || isTorn
+		hasGap = hasGap || !isTorn
+	}
+	if c.lastUnknown {
+		c.last++
 	}
 	if hasGap {
 		c.last = math.MaxUint64
 		c.unknown = math.MaxUint64
 	}
-	c.damaged = hasGap || slices.ContainsFunc(c.entries, func(e journaled) bool { return !e.matches(e.batches) })
+	c.damaged = hasGap || c.lastUnknown || slices.ContainsFunc(c.entries, func(e journaled) bool { return !e.matches(e.batches) })
 	return c
 }
 
-// decodeOldFile returns the consecutive rounds at the start of a file. hasGap is true if a later round follows somewhere. A
-// round is only written once the previous one is durable, so the missing round can't be a torn write.
-func decodeOldFile(data []byte) (rounds []oldRound, hasGap bool) {
-	for at := int64(0); at < int64(len(data)); at += blockSize {
-		round, ok := decodeOldRound(data[at:])
-		switch {
-		case !ok && at == 0: // the first block is cleared when a file's rounds become obsolete
-			return nil, false
-		case !ok:
-		case at == 0 || round.sequence == rounds[len(rounds)-1].sequence+1:
-			rounds = append(rounds, round)
-			at += roundUp(round.size) - blockSize
-		case round.sequence > rounds[len(rounds)-1].sequence:
-			return rounds, true
-		}
-	}
-	return rounds, false
+// oldFile is one of the two files of the old journal.
+type oldFile struct {
+	rounds  []oldRound // the consecutive rounds at its start
+	next    []byte     // the block after them
+	highest uint64     // the highest sequence number of any valid round in the file
 }
+
+// first returns the sequence number of the round at the start of the file, or 0 if there is none.
+func (f oldFile) first() uint64 {
+	if len(f.rounds) == 0 {
+		return 0
+	}
+	return f.rounds[0].sequence
+}
+
+func decodeOldFile(data []byte) (f oldFile) {
+	size, end := int64(len(data)), int64(0)
+	for at := int64(0); at < size; {
+		round, ok := decodeOldRound(data[at:])
+		if !ok {
+			at += blockSize
+			continue
+		}
+		if at == end && (at == 0 || round.sequence == f.highest+1) {
+			f.rounds = append(f.rounds, round)
+			end += roundUp(round.size)
+		}
+		f.highest = max(f.highest, round.sequence)
+		at += roundUp(round.size)
+	}
+	f.next = data[min(end, size):min(end+blockSize, size)]
+	return f
+}
+
+// startsOldRound reports whether a block has the sequence number of a round, even if the rest of its header is invalid.
+func startsOldRound(block []byte, sequence uint64) bool {
+	return len(block) >= oldHeaderFixed && binary.BigEndian.Uint64(block[8:]) == sequence
+}
+
+func isZero(data []byte) bool { return len(bytes.TrimLeft(data, "\x00")) == 0 }
 
 // decodeOldRound decodes the round at the start of data. ok is false if its header is invalid.
 func decodeOldRound(data []byte) (round oldRound, ok bool) {
