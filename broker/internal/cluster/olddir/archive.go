@@ -33,6 +33,10 @@ func acceptArchive(disk vfs.FS, dir string) error {
 	if err := checkUnmixed(disk, dir); err != nil {
 		return err
 	}
+	// Extracting syncs nothing. Without the markers, files lost in a power failure would go unnoticed.
+	if err := vfs.SyncTree(disk, dir); err != nil {
+		return fmt.Errorf("sync the extracted archive: %w", err)
+	}
 	for _, name := range []string{archiveBegin, archiveEnd} {
 		if err := errors.Join(disk.Remove(path.Join(dir, name)), disk.SyncDir(dir)); err != nil {
 			return fmt.Errorf("remove the archive's marker files: %w", err)
