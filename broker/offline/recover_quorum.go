@@ -33,8 +33,8 @@ type QuorumRecovery struct {
 // only the subdirectory "quorum" of each. For a node on another machine, pass a directory with a copy of that
 // subdirectory, and copy it back after [QuorumRecovery.Apply].
 //
-// It fails if a broker is using one of the directories, or if they aren't different nodes of one cluster. No broker can
-// start in them until you call [QuorumRecovery.Close].
+// It changes no files. It fails if a broker is using one of the directories, or if they aren't different nodes of one
+// cluster. No broker can start in them until you call [QuorumRecovery.Close].
 func PlanQuorumRecovery(dataDirs ...string) (*QuorumRecovery, error) {
 	r := &QuorumRecovery{}
 	var survivors []recovery.Survivor
@@ -55,7 +55,9 @@ func PlanQuorumRecovery(dataDirs ...string) (*QuorumRecovery, error) {
 
 func (r *QuorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 	disk := vfs.OS{}
-	env := storage.Env{FS: disk, Now: time.Now, Logger: zerolog.Nop()}
+	// An earlier release's directory is converted only in the preview. The node will convert it at its next start, and
+	// report any damage then.
+	env := storage.Env{FS: vfs.NewPreview(disk), Now: time.Now, Logger: zerolog.Nop()}
 	if _, err := olddir.Convert(env, dir); err != nil {
 		return recovery.Survivor{}, err
 	}
@@ -78,6 +80,7 @@ func (r *QuorumRecovery) lockAndRead(dir string) (recovery.Survivor, error) {
 	if err != nil {
 		return survivor, err
 	}
+	survivor.FS = disk // where the plan will be applied
 	if _, err := disk.Stat(quorumDir + datadir.OutdatedSuffix); err == nil && survivor.End == 0 {
 		return survivor, fmt.Errorf("a start with --rejoin has set this node's metadata aside: move %s away, and rename %s to take its place",
 			quorumDir, quorumDir+datadir.OutdatedSuffix)

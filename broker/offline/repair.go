@@ -43,6 +43,9 @@ func RepairLog(dir string, options RepairOptions, report io.Writer) error {
 	root := filepath.Dir(dir)
 	logger := zerolog.New(zerolog.ConsoleWriter{Out: report, NoColor: true, PartsExclude: []string{zerolog.TimestampFieldName}}).Level(zerolog.WarnLevel)
 	env := storage.Env{FS: vfs.OS{}, Now: time.Now, Logger: logger}
+	if options.DryRun { // even opening a directory converts it, and replays its journal
+		env.FS = vfs.NewPreview(env.FS)
+	}
 	if owner, err := olddir.Convert(env, root); err != nil {
 		return err
 	} else if owner == (datadir.Identity{}) {

@@ -1,6 +1,6 @@
 // Package vfs abstracts the broker's file system, in the style of Pebble's vfs. [OS] is the real file system. [Mem]
 // lives in memory and can simulate losing unsynced data. [Faulty] injects errors, delays and full disks, and
-// [Watched] detects operations that hang.
+// [Watched] detects operations that hang. [Preview] keeps the changes of a dry run off the disk.
 package vfs
 
 import (
