@@ -24,6 +24,10 @@ const IdentityFile = "meta.properties"
 // dataFormat is the version of the data directory's file formats. Package olddir converts the directories that have none.
 const dataFormat = "1"
 
+// kafkaVersion is the version of the identity file, which Kafka parses as the number 1. The releases 1363a66 and afc7905 know
+// no leat.format, but they accept only the text "1". So the leading zero keeps them from running on today's files.
+const kafkaVersion = "01"
+
 // Identity is the parsed content of meta.properties.
 type Identity struct {
 	Node      int32 // 0: the directory is new
@@ -61,7 +65,8 @@ func readIdentity(files vfs.FS, dir, format string) (Identity, error) {
 
 // Write stores the identity in a data directory.
 func (i Identity) Write(files vfs.FS, dir string) error {
-	content := fmt.Sprintf("version=1\nleat.format=%s\nnode.id=%d\ncluster.id=%s\ndirectory.id=%s\n", dataFormat, i.Node, i.Cluster, i.Directory)
+	content := fmt.Sprintf("version=%s\nleat.format=%s\nnode.id=%d\ncluster.id=%s\ndirectory.id=%s\n",
+		kafkaVersion, dataFormat, i.Node, i.Cluster, i.Directory)
 	return vfs.ReplaceFile(files, dir, IdentityFile, []byte(content))
 }
 
