@@ -16,6 +16,8 @@ const (
 )
 
 // metadataVersion is the only supported level of metadata.version. It corresponds to Kafka 4.1.
+//
+// Level 28 is taken by release afc7905, and the controller converts it to 27. So the next new level must be 29 or higher.
 const metadataVersion = 27
 
 // features is sorted by name. Level 0 means that a feature is disabled. A new cluster starts at the highest levels.
