@@ -154,9 +154,7 @@ const (
 
 func TestOldJournalRestoresRecordsAfterAPowerFailure(t *testing.T) {
 	t.Parallel()
-	dir := extract(t, oldData+"/afc7905-killed.tar.gz", t.TempDir(), "")
-	noError(t, os.Truncate(filepath.Join(dir, journaledSegment), syncedBytes))
-	expectOldData(t, startOnOldData(t, dir))
+	expectOldData(t, startOnOldData(t, afterPowerFailure(t)))
 }
 
 func TestOldArchiveMustBeCompleteAndAlone(t *testing.T) {
