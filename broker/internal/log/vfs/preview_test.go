@@ -41,7 +41,8 @@ func TestPreviewShowsChangesWithoutMakingThem(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		preview, model := NewPreview(readOnly), inner.Kill()
 		for range 20 {
-			dir, name, other := dirs.Draw(r, "dir"), files.Draw(r, "name"), files.Draw(r, "other")
+			dir := dirs.Draw(r, "dir")
+			name, other := files.Draw(r, "name"), files.Draw(r, "other")
 			position, data := rapid.Int64Range(0, 12).Draw(r, "position"), rapid.SliceOfN(rapid.Byte(), 0, 5).Draw(r, "data")
 			edit := func(open func(FS, string) (File, error), change func(File) error) func(FS) error {
 				return func(disk FS) error {
