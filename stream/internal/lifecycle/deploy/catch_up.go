@@ -125,7 +125,7 @@ func (c *comparison) checkUpstreamStore(o *manifest.Operator, isFeeder bool, can
 	hasSnapshot := func(from *manifest.Operator) bool { return c.hasSnapshot(from.Store) }
 	upstream := c.new.Upstream(o)
 	switch {
-	case overlaps(upstream, candidates):
+	case overlaps(upstream, candidates): // its input comes from a store that catches up, so it can't be recomputed
 	case isFeeder && c.hasOtherUnmatched(o):
 		return because("the deploy has also changed which records join %q emits as unmatched", o.Name)
 	case isFeeder && hasSnapshot(o) && c.whyOutdated(o) == "":

@@ -13,12 +13,14 @@ import (
 // Every store begins with Keep. A store is outdated if its rows aren't what the new program would have computed, for example
 // because it is new or has a new Version. The passes then offer the outdated stores one source of rows after the other, and a
 // store takes the first one that works. If there is none, the store starts empty, or the deploy is refused. So while the passes
-// run, Keep also means "not decided yet".
+// run, Keep also means "not decided yet". Only two passes revise a decision: "refill" and "protect-totals".
+//
+// The passes can only rebuild if they have a [History], so a new source of rows also needs a condition in [NeedsHistory].
 //
 // An action often spreads to stores that aren't outdated. If a table is rebuilt, so is the sum of its rows. See
 // [comparison.rebuiltWith] and [beginTogether].
 //
-// The scripts in testdata/decide show each pass at work, and what would go wrong in another order.
+// The scripts in testdata/decide show each pass at work, and for some passes, what would go wrong in another order.
 
 // pass is one step of [comparison.decide].
 type pass struct {
@@ -70,7 +72,7 @@ func passes() []pass {
 		{"protect-totals", (*comparison).refuseEmptiedTotals},
 
 		// Converts the rows of the kept stores that have a new Migrate option: Migrate.
-		// A migration is a way to keep a store. It comes this late, because the passes above would take Migrate for a replacement.
+		// A migration is a way to keep a store. A refill reads only tables whose action is Keep, so migrating tables stay Keep until now.
 		{"migrate", (*comparison).migrateKept},
 
 		// Rebuilds an unchanged store whose closed windows a new output needs: Replay.
@@ -103,6 +105,7 @@ func (c *comparison) isUndecided(o *manifest.Operator) bool {
 	return c.decisions[o.Store].Action == Keep
 }
 
+// startFromNow can't override a catch-up, because the modes that catch up ignore FromNow. See [comparison.choosers].
 func (c *comparison) startFromNow() {
 	for _, o := range c.outdated {
 		if partners := beginTogether(c.new, o); c.startsFromNow(o) && c.areReplaceable(partners) {
@@ -162,7 +165,8 @@ func (c *comparison) decideHistory(output *manifest.Operator) {
 func (c *comparison) refillOutdated() {
 	for _, o := range c.outdated {
 		cannotReplay := c.isUndecided(o) && c.needsReplay(o)
-		// A rollback often follows a crash, and only a refill can take over the records on their way to a kept table.
+		// A rollback often follows a crash, which leaves records in flight upstream of a kept table. A replay would include them
+		// before the table does, while a refill reads only the table's rows.
 		prefersRefill := c.mode.returns() && c.decisions[o.Store].Action == Replay && c.new.CanBeFilled(o)
 		if cannotReplay || prefersRefill {
 			c.tryRefill(o)
@@ -170,6 +174,7 @@ func (c *comparison) refillOutdated() {
 	}
 }
 
+// refillAfterCatchUp leaves a store at Keep if its refill is impossible. [decideStores] then rejects the mode.
 func (c *comparison) refillAfterCatchUp() {
 	for _, o := range c.derivedFromCatchUps() { // after a migration, these don't look outdated
 		if c.isUndecided(o) {

@@ -42,7 +42,8 @@
 //
 // # Waiting records
 //
-// waiting.go lists the places in which records can wait. in_flight.go and moved.go check that the new program can finish them.
+// [manifest.Description.WaitingPlaces] lists the places in which records can wait. waiting.go, in_flight.go and moved.go check that the
+// new program can finish them.
 //
 // # Advice
 //

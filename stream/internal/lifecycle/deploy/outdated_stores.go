@@ -25,7 +25,7 @@ func (c *comparison) whyOutdated(o *manifest.Operator) string {
 	retired := c.old.Retired(manifest.StorePlace(o.Store))
 	heldRecords := retired != nil && retired.Held
 	switch {
-	case heldRecords && now.IsReplaceable():
+	case heldRecords && now.IsReplaceable(): // even if it only holds records, because their removal has given those up
 		return "re-added"
 	case o.OnlyHolds(): // waiting records are never recomputed
 		return ""
