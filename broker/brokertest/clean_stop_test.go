@@ -36,6 +36,7 @@ func leaderOf(t *testing.T, a *kadm.Client, c *brokertest.Cluster, topic string)
 // A node hands over its leaderships before it stops, so no one waits for its session to expire (an hour in this
 // test). A producer runs throughout, and each record is stored exactly once.
 func TestStoppedLeaderHandsOver(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	c := brokertest.StartCluster(t, 3, brokertest.Set("broker.session.timeout.ms", "3600000"))
 	a := admin(t, c.Addrs()...)

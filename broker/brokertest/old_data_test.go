@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/cluster/quorum"
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 // oldData has the files that earlier releases wrote in TestRecordOldData.
@@ -134,6 +135,7 @@ func expectOldData(t *testing.T, b *brokertest.Broker) {
 }
 
 func TestOldDataOpens(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	archives, err := os.ReadDir(oldData)
 	noError(t, err)
@@ -158,6 +160,7 @@ func TestOldJournalRestoresRecordsAfterAPowerFailure(t *testing.T) {
 }
 
 func TestOldArchiveMustBeCompleteAndAlone(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	const archive = oldData + "/d40fd669-archive.tar.gz"
 	used := extract(t, archive, t.TempDir(), "")

@@ -368,6 +368,7 @@ func TestStandbyKeepsItsCopyOfLostEvents(t *testing.T) {
 }
 
 func TestMissingEventsAreNamedAndNeverDiscarded(t *testing.T) {
+	slow.Extra(t)
 	c := newCluster(t)
 	top := topologyOf(plainWallets())
 	stale, current := c.config.StateDir, t.TempDir()

@@ -104,6 +104,7 @@ func (c *recorded) expectWarning(ctx context.Context, top *topology.Topology, di
 }
 
 func TestArchiveIsMovedAndRemoved(t *testing.T) {
+	slow.Extra(t)
 	c := newRecorded(t)
 	first, second := t.TempDir(), t.TempDir()
 	into := func(dir string) *topology.Topology { return archiving(archive.To[string, string](dir)) }

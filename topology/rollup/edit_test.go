@@ -3,6 +3,7 @@ package rollup_test
 import (
 	"testing"
 
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/topology/rollup"
 )
 
@@ -16,6 +17,7 @@ func (r *rig) scrape(from, to float64, series ...string) {
 }
 
 func TestEdits(t *testing.T) {
+	slow.Extra(t)
 	before := rollup.Rule{Name: "r", Match: `x{job!="b"}`, By: []string{"env"}, Every: seconds(60), Outputs: []rollup.Output{rollup.Increase, rollup.Total}, As: "{output}{interval}"}
 	const (
 		increase, total = `increase1m{env="p"} 60:50 120:60 180:60 240:60 300:60 360:60`, `total1m{env="p"} 0:0 60:50 120:110 180:170 240:230 300:290 360:350`

@@ -70,6 +70,7 @@ func TestClientsDontNoticeAnOutageOfTheBucket(t *testing.T) {
 }
 
 func TestAVanishedObjectIsUploadedAgain(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	dir := t.TempDir()
 	b := brokertest.Start(t, backingUp(dir, brokertest.Set("backup.retention.ms", "10000"))...)
@@ -190,6 +191,7 @@ func TestErasureReachesEarlierTimes(t *testing.T) {
 }
 
 func TestEachHistoryKeepsItsOwnKeys(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	dir := t.TempDir()
 	first := brokertest.Start(t, backingUp(dir)...)

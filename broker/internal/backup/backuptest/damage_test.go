@@ -90,6 +90,7 @@ func expectParts(t *testing.T, text string, parts ...string) {
 }
 
 func TestExactlyTheNamedLossIsAccepted(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newDamagedShop(t, "orders", "audit", "ledger")
 	produce(t, s.client, "orders", "a", "b")

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/broker/internal/log/storage"
 	"github.com/leatlog/leat/broker/internal/log/vfs"
 	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 )
 
 func catalogOf(t *testing.T, dir string) *backup.Catalog {
@@ -122,6 +123,7 @@ func TestInstantsStayLostWhenTheBackupContinues(t *testing.T) {
 }
 
 func TestALostTakeoverKeepsThePreviousClustersInstants(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newDamagedShop(t, "orders")
 	produce(t, s.client, "orders", "a")
@@ -149,6 +151,7 @@ func instantOf(t *testing.T, dir string, at time.Time) time.Time {
 }
 
 func TestADamagedRetiredVaultDoesNotBlockErasure(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s, early := newShopWithVault(t)
 	s.lose()

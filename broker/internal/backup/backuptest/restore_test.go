@@ -172,6 +172,7 @@ func TestMistakesInARehearsalAreRefused(t *testing.T) {
 }
 
 func TestATakeoverStopsAnIdlePreviousCluster(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	dir := t.TempDir()
 	previous := brokertest.Start(t, backingUp(dir)...)
@@ -194,6 +195,7 @@ func TestATakeoverStopsAnIdlePreviousCluster(t *testing.T) {
 }
 
 func TestALeftoverRestoreTimeDoesNotDiscardNewerRecords(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	dir, _ := backupOfOrders(t, brokertest.Set("backup.interval.ms", "100")) // a takeover first waits for two intervals
 	at := time.Now()

@@ -26,6 +26,7 @@ const readableData = "testdata/0.2.zip"
 func withOlderCheckpoints(text string) string { return strings.ReplaceAll(text, "leat3:", "leat0:") }
 
 func TestOlderCheckpointsNeedAReset(t *testing.T) {
+	slow.Extra(t)
 	t.Parallel()
 	s := newSite(t, extract(t, readableData))
 	c := s.client()

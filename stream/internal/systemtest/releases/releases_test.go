@@ -24,8 +24,10 @@ import (
 
 var patience = flag.Duration("patience", await.Timeout, "how long to wait for an app's missing results")
 
-// quickCase is the only case that isn't left to the slow suite.
+// quickCase is the only case that isn't left to the slow suite. The quick suite runs only its quickApps.
 const quickCase = "TestRelease/656e61fb/directories"
+
+var quickApps = []string{"joins", "windows", "bank"}
 
 // A way opens some parts of a recording.
 type way struct {
@@ -76,6 +78,9 @@ func (w way) test(t *testing.T, r recording) {
 	outputs := expected(newInput())
 	for _, app := range r.apps(t) {
 		t.Run(app, func(t *testing.T) {
+			if !slices.Contains(quickApps, app) {
+				slow.Extra(t)
+			}
 			t.Parallel()
 			target := s
 			if w.prepare != nil {
