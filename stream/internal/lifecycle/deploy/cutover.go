@@ -96,7 +96,7 @@ type Outcome struct {
 // Adopt records the outcome of the deploy's rebuild.
 func (s *Succession) Adopt(rebuilt Outcome) {
 	for topic, offsets := range rebuilt.Preloaded {
-		s.new.Preloads = merged(s.new.Preloads, map[string]manifest.Preload{topic: {s.new.InputID(topic), offsets}})
+		s.new.Preloads = merged(s.new.Preloads, map[string]manifest.Preload{topic: {TopicID: s.new.InputID(topic), Offsets: offsets}})
 	}
 	s.adoptTurns(rebuilt.LatestTurns)
 	s.adoptFindings(rebuilt.Findings)

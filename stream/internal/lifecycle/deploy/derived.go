@@ -40,7 +40,8 @@ func (d *Difference) Leftovers() []manifest.WaitingPlace { return d.leftovers }
 
 // allRecordsOf returns leftovers that consist of every record in an operator's topic.
 func allRecordsOf(operator, topic string) []manifest.WaitingPlace {
-	return []manifest.WaitingPlace{{operator, topic, &manifest.Store{}}} // a non-nil store makes all records count, not just unread ones
+	// a non-nil store makes all records count, not just unread ones
+	return []manifest.WaitingPlace{{Operator: operator, Topic: topic, Store: &manifest.Store{}}}
 }
 
 // staleOutputs refuses to backfill an output that may still hold rows from an earlier plan. A backfill sends the

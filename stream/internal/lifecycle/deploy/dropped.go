@@ -48,7 +48,7 @@ func (c *comparison) removed(was *manifest.Store) {
 	if why != "" && !d.Dropped {
 		d = c.refuseStore(was, "it was removed, but "+why, keepName(was), dropEdit(was).To("give up the state", LosesAllData))
 		d.Reason = Removed
-		d.leftovers = []manifest.WaitingPlace{{was.Operator, was.Changelog, was}}
+		d.leftovers = []manifest.WaitingPlace{{Operator: was.Operator, Topic: was.Changelog, Store: was}}
 	}
 }
 
