@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/tool/command"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 )
 
 // checkpointJSON is a committed offset, with either its decoded checkpoint or the decoding error.
@@ -30,7 +31,7 @@ func readCheckpoints(ctx context.Context, s *command.Session, app string, all bo
 	}
 	var checkpoints []checkpointJSON
 	for _, p := range slices.SortedFunc(maps.Keys(committed), client.Partition.Compare) {
-		fields, err := checkpoint.Describe(committed[p].Metadata)
+		fields, err := describeCheckpoint(committed[p])
 		c := checkpointJSON{Topic: p.Topic, Partition: p.Partition, Offset: committed[p].Offset, Fields: fields}
 		if err != nil {
 			c.Error = plantopic.RefuseCheckpoint(app, p, err).Error()
@@ -54,4 +55,12 @@ func printCheckpoint(w io.Writer, c checkpointJSON) {
 	for _, field := range c.Fields {
 		command.Row(w, "  "+field.Name, field.Value)
 	}
+}
+
+func describeCheckpoint(o client.Offset) ([]checkpoint.Field, error) {
+	metadata, err := legacy.Reencode(o.Offset, o.Metadata)
+	if err != nil {
+		return nil, err
+	}
+	return checkpoint.Describe(metadata)
 }

@@ -54,6 +54,9 @@ func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
 		_, compared, err := c.compareConverted(ctx, r, missing...)
 		return compared, err
 	}
+	if r.Operation.Kind == transition.Conversion && r.Operation.Phase == transition.Finish {
+		return c.compareHalfConverted(ctx, r, missing)
+	}
 	if err := c.layOutAsRecorded(ctx, missing...); err != nil {
 		return nil, err
 	}
@@ -65,6 +68,9 @@ func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
 		return nil, err
 	}
 	compared := v.compared
+	if isOld := r.Generation == 0 && r.Manifest != nil; isOld { // see package legacy
+		c.warnOfUpgrade(compared)
+	}
 	for _, t := range missing {
 		compared.Missing = append(compared.Missing, c.Topics.Plan().SettingsOf(t, c.Topics.Layout().Partitions).CreateCommand(t))
 	}

@@ -1,6 +1,7 @@
 package startup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -65,34 +66,69 @@ func (c *Checker) convert(ctx context.Context, app offline.App, r transition.Rec
 
 // compareConverted compares the program with the app as it would be after its conversion.
 func (c *Checker) compareConverted(ctx context.Context, r transition.Record, missing ...string) (*upgrade.Proposal, *deploy.Comparison, error) {
-	if err := c.Topics.LayOut(ctx, missing...); err != nil {
-		return nil, nil, err
-	}
-	program := c.Topics.Manifest()
-	if err := c.noteTopics(ctx, program); err != nil {
+	program, err := c.describeProgram(ctx, missing)
+	if err != nil {
 		return nil, nil, err
 	}
 	proposal, err := upgrade.Propose(ctx, c.Client, r, c.Topics.Plan(), program, time.Now())
 	if err != nil {
 		return nil, nil, err
 	}
-	options := plantopic.CompareOptions{AtLeastOnce: c.AtLeastOnce, Planned: true}
-	compared, err := deploy.Advised(program, func(edited *manifest.Manifest) (*deploy.Comparison, error) {
-		return CompareManifests(ctx, c.Client, proposal.Manifest.Clone(), edited, options, c.AcceptDuplicatesIn)
-	})
-	if err == nil {
-		err = c.compareNeighbours(ctx, compared, program)
-	}
+	compared, err := c.comparePlanned(ctx, proposal.Manifest, program)
 	if err != nil {
 		return nil, nil, err
 	}
-	compared.Rollback = ""
-	compared.Amend([]deploy.Difference{{
-		Class: deploy.Warning, Operator: c.App,
-		What: "a release from before 0.1 ran the app, so the first start converts it, and that release can't run it again",
-	}})
+	c.warnOfUpgrade(compared)
 	if refusal := proposal.Refusal(); refusal != "" && !c.AcceptLostRecords {
 		compared.Refuse(refusal)
 	}
 	return proposal, compared, nil
+}
+
+// compareHalfConverted compares the program with an app whose interrupted conversion the next start will finish.
+func (c *Checker) compareHalfConverted(ctx context.Context, r transition.Record, missing []string) (*deploy.Comparison, error) {
+	converted, err := plantopic.ManifestOf(r)
+	if err != nil {
+		return nil, err
+	}
+	program, err := c.describeProgram(ctx, missing)
+	if err != nil {
+		return nil, err
+	}
+	compared, err := c.comparePlanned(ctx, cmp.Or(converted, program), program)
+	if err != nil {
+		return nil, err
+	}
+	compared.Amend([]deploy.Difference{{Class: deploy.Warning, Operator: c.App, What: "the next start first finishes the app's conversion"}})
+	return compared, nil
+}
+
+// describeProgram returns the program's manifest on this cluster, without reading the app's. It does without the missing topics.
+func (c *Checker) describeProgram(ctx context.Context, missing []string) (*manifest.Manifest, error) {
+	if err := c.Topics.LayOut(ctx, missing...); err != nil {
+		return nil, err
+	}
+	program := c.Topics.Manifest()
+	return program, c.noteTopics(ctx, program)
+}
+
+// comparePlanned compares the program with a converted manifest, some of whose topics may not exist yet.
+func (c *Checker) comparePlanned(ctx context.Context, converted, program *manifest.Manifest) (*deploy.Comparison, error) {
+	options := plantopic.CompareOptions{AtLeastOnce: c.AtLeastOnce, Planned: true}
+	compared, err := deploy.Advised(program, func(edited *manifest.Manifest) (*deploy.Comparison, error) {
+		return CompareManifests(ctx, c.Client, converted.Clone(), edited, options, c.AcceptDuplicatesIn)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return compared, c.compareNeighbours(ctx, compared, program)
+}
+
+// warnOfUpgrade tells the user that an app from before 0.2 can't go back.
+func (c *Checker) warnOfUpgrade(compared *deploy.Comparison) {
+	compared.Rollback = ""
+	compared.Amend([]deploy.Difference{{
+		Class: deploy.Warning, Operator: c.App,
+		What: "a release before 0.2 has run the app: the first start converts it, and that release can't run it again",
+	}})
 }

@@ -275,7 +275,8 @@ func TestPlanOfAnOldAppChangesNothing(t *testing.T) {
 			compared, err := admin.ComparePlan(t.Context(), planOf(t, foreign), s.appConfig("foreign"))
 			must(t, err)
 			isConverted := slices.Contains([]string{"1363a66", "5b39a483"}, release)
-			if !compared.Compatible() || strings.Contains(compared.String(), "refill") != isConverted {
+			isOneWay := strings.Contains(compared.String(), "can't run it again")
+			if !compared.Compatible() || !isOneWay || strings.Contains(compared.String(), "refill") != isConverted {
 				t.Errorf("unexpected plan:\n%s", compared)
 			}
 			check()
@@ -373,5 +374,10 @@ func TestResetWaitsForTheEntitiesOfAConversion(t *testing.T) {
 	must(t, runUntil(t, s.appConfig("bank"), bank, func(message string) bool { return message == "conversion: completing the entities" }))
 	_, err := admin.Reset(t.Context(), s.appConfig("bank"), admin.ResetOptions{})
 	wantError(t, err, "half converted", "run the program again")
+	compared, err := admin.ComparePlan(t.Context(), planOf(t, bank), s.appConfig("bank"))
+	must(t, err)
+	if !compared.Compatible() {
+		t.Errorf("the plan refuses a start that would finish the conversion:\n%s", compared)
+	}
 	s.continues(t, "bank")
 }

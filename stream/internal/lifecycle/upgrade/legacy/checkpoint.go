@@ -22,7 +22,7 @@ func DecodeCheckpoint(offset int64, metadata string) (checkpoint.Checkpoint, err
 
 // DecodeSink is like [checkpoint.DecodeSink], but accepts the checkpoints of all releases.
 func DecodeSink(metadata string) (checkpoint.Sink, error) {
-	if !strings.HasPrefix(metadata, `{"topic":`) {
+	if !isSinkJSON(metadata) {
 		return checkpoint.DecodeSink(metadata)
 	}
 	var old struct {
@@ -39,3 +39,24 @@ func DecodeSink(metadata string) (checkpoint.Sink, error) {
 		Topic: old.Topic, Limit: old.Limit, Last: old.Last, Branch: old.Branch, Begin: old.Begin, Others: old.Others, Former: old.Former,
 	}, nil
 }
+
+// Reencode returns an offset's metadata in today's format, whether it belongs to a task, a sink or another program.
+func Reencode(offset int64, metadata string) (string, error) {
+	switch {
+	case IsNote(metadata):
+		c, err := DecodeCheckpoint(offset, metadata)
+		if err != nil {
+			return "", err
+		}
+		return c.Encode()
+	case isSinkJSON(metadata):
+		s, err := DecodeSink(metadata)
+		if err != nil {
+			return "", err
+		}
+		return s.Encode()
+	}
+	return metadata, nil
+}
+
+func isSinkJSON(metadata string) bool { return strings.HasPrefix(metadata, `{"topic":`) }

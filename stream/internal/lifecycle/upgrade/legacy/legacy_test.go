@@ -75,6 +75,18 @@ func TestPartitionTimeStartsAtTheStreamTime(t *testing.T) {
 	}
 }
 
+func TestOldCheckpointsCanBeDescribed(t *testing.T) {
+	for old, want := range map[string]string{"leat2:500:7:": "Task.Commits", `{"topic":"id"}`: "Topic"} {
+		metadata, err := Reencode(0, old)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if fields, err := checkpoint.Describe(metadata); err != nil || fields[0].Name != want {
+			t.Errorf("%s: got %v, %v", old, fields, err)
+		}
+	}
+}
+
 func FuzzNote(f *testing.F) {
 	for note := range notes {
 		f.Add(note)
