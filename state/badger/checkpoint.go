@@ -50,8 +50,10 @@ const (
 )
 
 var (
-	errCheckpoint = errors.New("the checkpoint file is damaged")
-	castagnoli    = crc32.MakeTable(crc32.Castagnoli)
+	errCheckpoint = errors.New("the checkpoint file can't be read")
+	// errOtherFormat is for an intact file.
+	errOtherFormat = fmt.Errorf("%w: another release of Leat has written it", errCheckpoint)
+	castagnoli     = crc32.MakeTable(crc32.Castagnoli)
 )
 
 // encode appends the checkpoint to dst.
@@ -101,13 +103,13 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	if len(b) < len(checkpointMagic)+crc32.Size {
 		return bad("it has %d bytes, less than its header", len(b))
 	}
-	if magic := string(b[:len(checkpointMagic)]); magic != checkpointMagic {
-		return bad("it begins with %q instead of %q", magic, checkpointMagic)
-	}
 	body := b[:len(b)-4]
 	sum := binary.BigEndian.Uint32(b[len(b)-4:])
 	if got := crc32.Checksum(body, castagnoli); got != sum {
 		return bad("its checksum is %08x, expected %08x", got, sum)
+	}
+	if magic := string(b[:len(checkpointMagic)]); magic != checkpointMagic {
+		return nil, fmt.Errorf("%w: it begins with %q instead of %q", errOtherFormat, magic, checkpointMagic)
 	}
 	d := &decoder{rest: body[len(checkpointMagic):]}
 	c := &checkpoint{kind: state.Kind(d.number(1))}

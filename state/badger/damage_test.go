@@ -532,6 +532,24 @@ func TestCheckpointIsReadAsWritten(t *testing.T) {
 	}
 }
 
+func TestOnlyDamageBlamesTheDisk(t *testing.T) {
+	whole := exampleCheckpoint.encode(nil)
+	whole[len(checkpointMagic)-1]--
+	body := whole[:len(whole)-crc32.Size]
+	older := binary.BigEndian.AppendUint32(bytes.Clone(body), crc32.Checksum(body, castagnoli))
+	for want, file := range map[string][]byte{"another release has written": older, "look at the disk": whole} {
+		dir := t.TempDir()
+		store := filepath.Join(dir, "0_0", storetest.Spec.Name)
+		must(t, os.MkdirAll(store, 0o755))
+		must(t, os.WriteFile(filepath.Join(store, checkpointName), file, 0o644))
+		b, log := open(t, dir)
+		openStore(t, b)
+		if !strings.Contains(log.String(), want) {
+			t.Errorf("the log lacks %q: %s", want, log)
+		}
+	}
+}
+
 func TestCheckpointEndsAreChecked(t *testing.T) {
 	whole := exampleCheckpoint.encode(nil)
 	for n := range len(whole) - crc32.Size {

@@ -79,9 +79,12 @@ func (e *engine) openVerified(ctx context.Context) error {
 			return err
 		}
 	}
-	if isNew {
+	switch {
+	case isNew:
 		e.log.Debug().Msg("the store has no checkpoint. Starting with an empty store")
-	} else {
+	case errors.Is(reason, errOtherFormat):
+		e.log.Info().Str("directory", e.dir).Msg("another release has written the store's files, so the store is rebuilt from its changelog")
+	default:
 		e.log.Warn().Err(reason).Str("directory", e.dir).
 			Msg("the store's files differ from its checkpoint: they are removed and the store is rebuilt from its changelog; " +
 				"nothing needs to be done, but look at the disk if it happens again")
