@@ -173,7 +173,8 @@ func (a *App) Run(ctx context.Context) error {
 func (a *App) wasRefused(err error) bool {
 	_, isPlan := errors.AsType[*report.PlanError](err)
 	_, isHistory := errors.AsType[*report.HistoryError](err)
-	return isPlan || (isHistory && !a.loggedReady.Load())
+	isHeldBack := isHistory || errors.Is(err, plantopic.ErrOtherRelease)
+	return isPlan || (isHeldBack && !a.loggedReady.Load())
 }
 
 func (a *App) run(ctx context.Context) (err error) {

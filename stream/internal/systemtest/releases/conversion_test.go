@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -246,12 +247,17 @@ func TestNothingChangesWhileAnOldProcessRuns(t *testing.T) {
 			leave := s.joinAs(t, "joins", protocol)
 			check := s.unchanged(t, "joins")
 			var warning string
-			err := runUntil(t, s.appConfig("joins"), joins, func(message string) bool {
+			config := s.appConfig("joins")
+			config.StateDir = t.TempDir()
+			err := runUntil(t, config, joins, func(message string) bool {
 				warning = message
 				return isReady(message) || strings.Contains(message, "until they have all stopped")
 			})
 			if !errors.Is(err, plantopic.ErrOtherRelease) && !strings.Contains(warning, "processes of Leat 0.2") {
 				t.Errorf("the start has ended with %v, after the message %q", err, warning)
+			}
+			if _, err := os.Stat(filepath.Join(config.StateDir, "running")); err == nil {
+				t.Error("the next start would count the refusal as a crash")
 			}
 			check()
 			leave()
