@@ -14,18 +14,13 @@ import (
 	"github.com/leatlog/leat/topology/source"
 )
 
-const bookmarkFormat = 1
-
 // transactionTimeout limits the time between a source's checkpoints. A long timeout doesn't delay a failover, because
 // the next owner aborts the open transaction. Kafka allows up to 15 minutes by default.
 const transactionTimeout = 10 * time.Minute
 
 // bookmark is what each commit writes to the source's position topic, as JSON.
 type bookmark struct {
-	Format int `json:"format"`
-	// App distinguishes source "eu-orders" of app "shop" from source "orders" of app "shop-eu", whose topics have the
-	// same names.
-	App      string `json:"app"`
+	plantopic.FeedHead
 	Position []byte `json:"position,omitempty"`
 	// Loaded is set once the first snapshot has ended.
 	Loaded bool `json:"loaded,omitempty"`
@@ -67,13 +62,14 @@ func readBookmark(ctx context.Context, c *client.Client, app, name string) (b bo
 		})
 		end = from
 	}
+	head := plantopic.NewFeedHead(app)
 	if err != nil || !found {
-		return bookmark{Format: bookmarkFormat, App: app}, false, err
+		return bookmark{FeedHead: head}, false, err
 	}
 	switch err := json.Unmarshal(last, &b); {
 	case err != nil:
 		return bookmark{}, false, fmt.Errorf("%w: the last record of topic %q is not a position: %w", source.ErrCannotResume, p.Topic, err)
-	case b.Format != bookmarkFormat:
+	case b.Format != head.Format:
 		return bookmark{}, false, fmt.Errorf("%w: it has format %d, so use the version of Leat that wrote it", source.ErrCannotResume, b.Format)
 	case b.App != app:
 		return bookmark{}, false, fmt.Errorf("topic %q %w %q: give the source another name", p.Topic, errOtherApp, b.App)
@@ -133,7 +129,8 @@ func Restart(ctx context.Context, c *client.Client, app, name string) error {
 		if err != nil {
 			return err
 		}
-		b = bookmark{Format: bookmarkFormat, App: app, Loaded: written} // if the topic has rows, the reload must not be marked as the first snapshot
+		// If the topic has rows, the reload must not be marked as the first snapshot.
+		b = bookmark{FeedHead: plantopic.NewFeedHead(app), Loaded: written}
 	}
 	b.Position = nil
 	return b.commit(ctx, producer, name, time.Now())

@@ -10,6 +10,17 @@ import (
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
+// FeedHead begins a feed's stored position. On its own, it says that the source has yet to read anything.
+type FeedHead struct {
+	Format int `json:"format"`
+	// App distinguishes source "eu-orders" of app "shop" from source "orders" of app "shop-eu", whose topics have the
+	// same names.
+	App string `json:"app"`
+}
+
+// NewFeedHead returns the head that this release writes.
+func NewFeedHead(app string) FeedHead { return FeedHead{Format: 1, App: app} }
+
 // FeedFormats is the part of a feed's stored position that deploys need.
 type FeedFormats struct {
 	// Formats describes the records that the feed's topic may have.

@@ -51,7 +51,7 @@ func (m *matching) check(ctx context.Context, c *client.Client, p *plan.Physical
 		}
 	}
 	if m.work.KeepsOffsets {
-		return trial.checkUnreadInputs(ctx)
+		return nil
 	}
 	return errors.Join(trial.checkTopicIDs(), trial.checkUnusedTopics(ctx), trial.checkUnreadInputs(ctx))
 }
@@ -186,7 +186,8 @@ func (t trial) checkUnreadInputs(ctx context.Context) error {
 	for _, o := range t.position.Commits {
 		isInput := func(was manifest.Topic) bool { return was.Topic == o.Topic && was.Role == manifest.Source }
 		wasRead := slices.ContainsFunc(t.old.Topics, isInput) || strings.HasSuffix(o.Topic, plan.RedriveSuffix)
-		if !wasRead || t.converted.CountsAsLag(o.Topic) {
+		isMoved := slices.ContainsFunc(t.work.Inputs, func(in inputWork) bool { return in.Name == o.Topic })
+		if !wasRead || isMoved || t.converted.CountsAsLag(o.Topic) {
 			continue
 		}
 		unread := 0

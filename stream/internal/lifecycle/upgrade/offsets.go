@@ -49,6 +49,11 @@ func (c *conversion) commitOffsets(ctx context.Context) error {
 			partitions = append(partitions, c.Old.partitions(topic)...)
 		}
 	}
+	for _, in := range c.Inputs {
+		if topic := topics[plan.FeedTopic(c.ID, in.Name)]; topic != nil && hasOffsets {
+			partitions = append(partitions, topic.All()...)
+		}
+	}
 	offsets := map[client.Partition]client.Offset{}
 	for _, p := range partitions {
 		if topic := topics[p.Topic]; topic.Has(p.Partition) {
@@ -88,7 +93,7 @@ func (c *conversion) convertCommit(old oldCommit, topicID [16]byte) (o client.Of
 		return o, err
 	}
 	saved := note.Common
-	if offset, isRepartition := c.resumeAt[old.partition()]; isRepartition {
+	if offset, hasCopies := c.resumeAt[old.partition()]; hasCopies {
 		o.Offset = offset
 	} else {
 		saved, err = note.Checkpoint(old.Offset)

@@ -28,6 +28,7 @@ type work struct {
 	Stores       []storeWork       `json:"stores,omitempty"`
 	Repartitions []repartitionWork `json:"repartitions,omitempty"`
 	Entities     []entityWork      `json:"entities,omitempty"`
+	Inputs       []inputWork       `json:"inputs,omitempty"`
 	// Marks counts the operators that may punctuate in the tasks that read a topic. See [checkpoint.Task.Marks].
 	Marks map[string]int `json:"marks,omitempty"`
 	// KeepsOffsets is set for an app of 656e61fb. Only the offsets in Repartitions change.
@@ -77,7 +78,9 @@ func matchRecord(ctx context.Context, c *client.Client, r transition.Record, p *
 	recorded, err := plantopic.ManifestOf(r)
 	if err == nil {
 		m := matchRollups(recorded, program)
-		m.replaceInputs(stdinFeeds(recorded.Topics, p, program.App))
+		feeds := stdinFeeds(recorded.Topics, p, program.App)
+		m.replaceInputs(feeds)
+		m.moveInputs(feeds)
 		return m, plantopic.CheckHistory(ctx, c, program)
 	}
 	old, err := decodeManifest(r.Manifest, program.App)
@@ -85,7 +88,9 @@ func matchRecord(ctx context.Context, c *client.Client, r transition.Record, p *
 		return nil, err
 	}
 	m := match(old, program)
-	m.checkInputs(stdinFeeds(old.Topics, p, program.App))
+	feeds := stdinFeeds(old.Topics, p, program.App)
+	m.checkInputs(feeds)
+	m.moveInputs(feeds)
 	return m, nil
 }
 
@@ -145,7 +150,7 @@ func checkCreatable(ctx context.Context, c *client.Client, m *manifest.Manifest)
 // Finish does the work of a committed conversion, also after an interruption.
 func Finish(ctx context.Context, app offline.App, op *offline.Operation) error {
 	return op.Finish(ctx, func(ctx context.Context, op *offline.Operation) (err error) {
-		c := &conversion{App: app, op: op}
+		c := &conversion{App: app, op: op, resumeAt: map[client.Partition]int64{}}
 		if err := op.DecodeDetail(&c.work); err != nil {
 			return err
 		}
@@ -163,7 +168,7 @@ type conversion struct {
 	work
 	op       *offline.Operation
 	manifest *manifest.Manifest
-	// resumeAt has, for each partition of a repartition topic, the offset at which the copies of its unread records begin.
+	// resumeAt has, for each partition that receives copies of unread records, the offset at which they begin.
 	resumeAt map[client.Partition]int64
 }
 
@@ -177,6 +182,7 @@ func (c *conversion) run(ctx context.Context) error {
 		{"completing the entities", c.completeEntities},
 		{"copying the stores", c.copyStores},
 		{"copying the records in flight", c.copyRepartitions},
+		{"copying the unread input", c.copyInputs},
 		{"setting the offsets", c.commitOffsets},
 	}
 	for _, step := range steps {
@@ -235,6 +241,9 @@ func (w *work) topics() (topics []string) {
 	}
 	for _, r := range w.Repartitions {
 		topics = append(topics, r.Topic)
+	}
+	for _, in := range w.Inputs {
+		topics = append(topics, in.Name)
 	}
 	for _, e := range w.Entities {
 		topics = append(topics, e.topics()...)

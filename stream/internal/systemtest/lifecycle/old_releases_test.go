@@ -1,17 +1,22 @@
 package lifecycle_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/rs/zerolog"
+
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -105,6 +110,19 @@ func TestCopyOfATableBeginsWithTheOldRows(t *testing.T) {
 	c.expect(c.values(out.Name), "x")
 }
 
+// convertUntil starts a program, and interrupts its conversion of the app before a step.
+func (c *cluster) convertUntil(step string, t *topology.Topology) {
+	ctx, cancel := context.WithCancel(c.Context())
+	defer cancel()
+	config := c.config
+	config.Logger = zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(_ *zerolog.Event, _ zerolog.Level, message string) {
+		if message == "conversion: "+step {
+			cancel()
+		}
+	}))
+	c.must(get(stream.New(get(t.Build())(c), config))(c).Run(ctx))
+}
+
 // Before 0.1, a program copied its standard input to a topic.
 func TestStandardInputTakesThePlaceOfItsTopic(t *testing.T) {
 	slow.Extra(t)
@@ -128,13 +146,13 @@ func TestStandardInputTakesThePlaceOfItsTopic(t *testing.T) {
 		c.wantError(c.try(counting(filepath.Join(t.TempDir(), "lines"))), refusalOfFile)
 
 		c.send("b")
-		c.wantError(c.try(counting(file.Stdin)), "1 unread records in in-0")
+		c.convertUntil("setting the offsets", counting(file.Stdin)) // so the next start copies the line again
 		p := program.New("shop", counting(file.Stdin))
-		p.Args = []string{"--bootstrap", c.broker.Addr(), "--data-dir", t.TempDir(), "--http=", "--console=", "--accept-lost-records"}
+		p.Args = []string{"--bootstrap", c.broker.Addr(), "--data-dir", t.TempDir(), "--http=", "--console="}
 		p.Stdin = strings.NewReader("c\n")
 		p.Stdout = t.Output()
 		p.Stderr = t.Output()
 		c.must(p.Run(t.Context()))
-		c.expect(c.values(out.Name), "a ac")
+		c.expect(c.values(out.Name), "a ab abc")
 	}
 }
