@@ -178,14 +178,6 @@ func (c *comparison) checkStoreBefore(sink, o *manifest.Operator) obstacle {
 	return obstacle{}
 }
 
-// hasRows reports whether an output may hold results that the app has written, perhaps through a sink with another name.
-func (c *Change) hasRows(sink *manifest.Operator) bool {
-	destination := writtenTopic(c.new, sink).Destination
-	wroteThere := func(t manifest.Topic) bool { return destination != "" && t.Destination == destination }
-	wasWritten := c.existedBefore(sink) || c.old.Retired(c.new.PlaceOf(sink)) != nil
-	return (wasWritten && !c.isEmptyAgain(sink)) || slices.ContainsFunc(slices.Concat(c.old.Repartitions, c.old.RetiredRepartitions), wroteThere)
-}
-
 // mayOverwrite reports whether results from incomplete input may replace an output's rows.
 func (c *Change) mayOverwrite(sink *manifest.Operator) bool {
 	return c.choosesFor(sink, plan.FromRetained) || (c.isRollback() && c.existedBefore(sink))

@@ -168,12 +168,11 @@ func (c *comparison) resentWindows(table, sink *manifest.Operator, correction ma
 		text += ", if its keys include the window"
 	}
 	hasForgotten := slices.ContainsFunc(c.old.SinksOf(correction.Output), func(was *manifest.Operator) bool { return was.Output.WindowsOf == "" })
-	hasRows := c.existedBefore(sink) || c.old.Retired(correction.Output) != nil
 	isUnknown := c.predecessorIn(correction.Output, table.Store) == nil
 	switch {
 	case correction.Previous != "" && !hasForgotten:
 		text += "; the previous store's other rows for these windows are deleted"
-	case hasRows && (isRebuilt || isUnknown):
+	case c.hasRows(sink) && (isRebuilt || isUnknown):
 		text += "; " + staleRowsText
 	}
 	if correction.NeedsAllWindows {

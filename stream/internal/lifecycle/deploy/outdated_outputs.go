@@ -51,6 +51,14 @@ func (c *Change) isRedirected(sink *manifest.Operator) bool {
 	return was != "" && now != "" && was != now
 }
 
+// hasRows reports whether an output may hold results that the app has written, perhaps through a sink with another name.
+func (c *Change) hasRows(sink *manifest.Operator) bool {
+	destination := writtenTopic(c.new, sink).Destination
+	wroteThere := func(t manifest.Topic) bool { return destination != "" && t.Destination == destination }
+	wasWritten := c.existedBefore(sink) || c.old.Retired(c.new.PlaceOf(sink)) != nil
+	return (wasWritten && !c.isEmptyAgain(sink)) || slices.ContainsFunc(slices.Concat(c.old.Repartitions, c.old.RetiredRepartitions), wroteThere)
+}
+
 // hasOtherValues reports whether a sink encodes an unchanged row differently than its predecessor.
 func (c *Change) hasOtherValues(sink, was *manifest.Operator) bool {
 	// The serde of a sink's own topic doesn't affect the target.

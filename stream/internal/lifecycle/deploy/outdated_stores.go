@@ -145,8 +145,7 @@ func (c *Change) hasEarlierRowsInOutput(o *manifest.Operator) bool {
 	if !c.existed(o) || c.new.CanBeFilled(o) || o.Past == prop.InWindows {
 		return false
 	}
-	wasWritten := func(sink *manifest.Operator) bool {
-		return c.existedBefore(sink) || c.old.Retired(c.new.PlaceOf(sink)) != nil
-	}
-	return slices.ContainsFunc(c.new.OutputsOf(o).Tables, wasWritten)
+	// A manifest has only each sink's last destination, so a redirected sink may be returning to the table's earlier one.
+	outputs := c.new.OutputsOf(o).Tables
+	return slices.ContainsFunc(outputs, c.hasRows) || slices.ContainsFunc(outputs, c.isRedirected)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
+	"github.com/leatlog/leat/topology/sink/sinktest"
 )
 
 // scriptProgram builds a topology from a script. Each line is a chain of steps, such as "from orders | total sums v2 | to out":
@@ -26,6 +27,7 @@ import (
 //	join NAME TABLE    joins two tables by a foreign key
 //	to TOPIC           writes a topic
 //	upsert TOPIC       writes a compacted topic, which is a keyed output
+//	sink NAME TABLE    writes a table's rows to a database table
 //
 // Options follow the name: v2 is Version(2), which from-now can follow. migrate is Migrate(2, ...), and history is WithHistory.
 type scriptProgram struct {
@@ -40,6 +42,15 @@ type (
 	scriptTable   = *topology.Table[string, string]
 	scriptWindows = *topology.WindowedTable[string, int64]
 )
+
+// databaseTable is a target that upserts, and names its destination.
+type databaseTable struct {
+	sinktest.Target[string, string]
+	name string
+}
+
+func (*databaseTable) Upserts() bool         { return true }
+func (d *databaseTable) Destination() string { return d.name }
 
 // describeScript returns a script's program as the app "app", in which every topic has one partition.
 func describeScript(t *testing.T, text string) *manifest.Manifest {
@@ -109,6 +120,9 @@ func (p scriptProgram) add(input any, verb, name string, rest []string) any {
 			return in.JoinForeign(name, p.named[rest[0]].(scriptTable), strings.ToUpper, first)
 		case "to":
 			in.To(scriptTopic(name))
+			return nil
+		case "sink":
+			in.ToSink(name, &databaseTable{name: rest[0]})
 			return nil
 		}
 	case scriptWindows:
