@@ -281,12 +281,6 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 		if c.correctsUpdates(id) && from.kind == aStream {
 			from.kind = aTable
 		}
-		if from.kind == aStream && c.missesPreloadedInput(id) {
-			if !(graph{c.Program, shapes}).isTableOutput(id) {
-				continue
-			}
-			from.kind = aTable
-		}
 		if _, mayBeResent := (graph{c.Program, shapes}).windowsOf(id); mayBeResent && c.Deployed != nil {
 			from = from.asRows()
 		}
@@ -316,6 +310,9 @@ func (c Case) Compare(read func(step int) []plan.Record) error {
 			emitted[id] = withoutEmptyGroups(emitted[id])
 		}
 		got, want := byKeys(written, from), byKeys(emitted[id], from)
+		if from.kind == aStream && c.hasPreloadedInput(id) {
+			want = c.afterPreload(id, from, got)
+		}
 		keys := maps.Clone(got)
 		maps.Copy(keys, want)
 		for _, key := range slices.Sorted(maps.Keys(keys)) {

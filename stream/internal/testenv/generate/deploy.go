@@ -139,17 +139,6 @@ func (c Case) certainties() []certainty {
 	return all
 }
 
-// missesPreloadedInput reports whether a rebuild has read one of an output's sources on behalf of the app. Although that source is
-// new, the output is then added to a table that already has rows, and misses the table's earlier updates.
-func (c Case) missesPreloadedInput(to int) bool {
-	if c.Deployed == nil {
-		return false
-	}
-	return slices.ContainsFunc(graphOf(c.Program).sources(to), func(source int) bool {
-		return slices.ContainsFunc(c.Deployed.Preloads[c.Topic(source)].Offsets, func(offset int64) bool { return offset > 0 })
-	})
-}
-
 // expected returns the records that an output must contain at the given certainty, and the keys that it may omit.
 func (c Case) expected(to int, emitted []model.Record, certain certainty, deployed *manifest.Manifest) (_ []model.Record, optional map[string]bool) {
 	from := c.Program[to].In[0]
