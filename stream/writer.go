@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/input"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/entityinfo"
@@ -230,6 +231,9 @@ func (w *Writer[K, V]) encode(ctx context.Context, r *topology.Record[K, V]) (ra
 		raw.Key, raw.Value, err = w.topic.Encode(r)
 		return err
 	})
+	if limited, ok := w.topic.Value.(input.Limited); ok && err == nil {
+		err = limited.CheckNew(raw.Value)
+	}
 	return raw, err
 }
 

@@ -51,3 +51,10 @@ func sizeText(bytes int) string {
 	}
 	return fmt.Sprintf("%d bytes", bytes)
 }
+
+// Limited is an optional interface for a serde whose values have a limit. The serde itself doesn't enforce the limit, because
+// streams use it for stored data too.
+type Limited interface {
+	// CheckNew returns an error if an encoded value must not enter from outside.
+	CheckNew(encoded []byte) error
+}

@@ -38,6 +38,35 @@ func (m *message) checkNew(key string) error {
 	return input.CheckDepth(m.Data, "the command", input.MaxDepth)
 }
 
+// A stream's command may be too large even for the commands topic. So if its data exceeds the limit, the stream sends a
+// placeholder instead: a JSON string that states the original size, and is padded until it exceeds the limit too. That makes
+// every release refuse it like the original, whose data [Client.Refused] wouldn't have kept either.
+const (
+	placeholderText  = "leat: left out %d bytes"
+	placeholderBytes = maxCommandBytes + len(`""`)
+)
+
+func placeholderFor(data json.RawMessage) json.RawMessage {
+	return fmt.Appendf(nil, `"%-*s"`, maxCommandBytes, fmt.Sprintf(placeholderText, len(data)))
+}
+
+// sizeLeftOut returns the size of the original data, if data is a placeholder.
+func sizeLeftOut(data json.RawMessage) (size int, ok bool) {
+	if len(data) != placeholderBytes {
+		return 0, false
+	}
+	_, err := fmt.Sscanf(string(data), `"`+placeholderText, &size)
+	return size, err == nil
+}
+
+// dataSize returns the size of the data that the sender meant to send.
+func (m *message) dataSize() int {
+	if size, ok := sizeLeftOut(m.Data); ok {
+		return size
+	}
+	return len(m.Data)
+}
+
 // checkStorable returns an error if the entity's records can't carry some JSON. what names the JSON in the error.
 func checkStorable(what string, data []byte) error {
 	if err := input.CheckDepth(data, what, maxStoredDepth); err != nil {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/testenv/await"
+	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream/eventsource"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
@@ -294,4 +296,50 @@ func TestSagaGetsNoErrorForACommandThatIsReadAgain(t *testing.T) {
 	if got := events.Read(); len(got) != 0 || s.Dropped("accounts", "error") != 1 {
 		t.Errorf("the saga has recorded %v, and %d commands have expired", got, s.Dropped("accounts", "error"))
 	}
+}
+
+// With the default error policy, an error in the serde would stop the stream at the same record after every restart.
+func TestStreamSendsCommandsOfAnySize(t *testing.T) {
+	remarks := newRemarks()
+	sizes := topology.NewTopic("sizes", serde.String, serde.JSON[int]())
+	top := topology.New()
+	eventsource.Add(top, remarks)
+	top.From(sizes).MapValues(func(size int) eventsource.Command {
+		return eventsource.Command{ID: fmt.Sprint(size), Data: remarkOfSize(size)}
+	}).To(remarks.Commands())
+	d := streamtest.New(t, top)
+	s := &script{Driver: d, t: t, replies: d.Output(topology.NewTopic("accounts-replies", serde.String, serde.String))}
+	for _, size := range []int{256<<10 + 1, 256<<10 + 2, 9 << 20} {
+		s.Input(sizes).Send("ann", size, s.Now())
+		s.expectReply(fmt.Sprintf("the command has %d bytes: use at most 262144", size))
+	}
+	if commands := d.Output(remarks.Commands()).Read(); len(commands) != 3 || commands[0].Value.Data != nil {
+		t.Errorf("a reader of the topic finds %.300s", fmt.Sprint(commands))
+	}
+	s.Input(sizes).Send("ann", 256<<10, s.Now())
+	s.expectReply(`"version":1`)
+}
+
+// remarkOfSize returns a Remark whose JSON has the given number of bytes.
+func remarkOfSize(size int) Remark { return Remark{strings.Repeat("a", size-len(`{"Details":""}`))} }
+
+func TestLargeCommandOfAStreamIsListed(t *testing.T) {
+	slow.Extra(t)
+	c := newCluster(t)
+	remarks := newRemarks()
+	client, _ := c.start(remarks)
+	tooLarge := eventsource.Command{ID: "large", Data: remarkOfSize(9 << 20)}
+	if err := c.app.Writer(remarks.Commands()).Write(c.ctx, "ann", tooLarge); !strings.Contains(fmt.Sprint(err), "use at most 262144") {
+		t.Errorf("a Writer's error is %v", err)
+	}
+
+	fromStream, err := remarks.Commands().Value.Append(nil, tooLarge)
+	c.must(err)
+	c.must(c.app.Writer(topology.NewTopic("accounts-commands", serde.String, serde.String)).Write(c.ctx, "ann", string(fromStream)))
+	_, err = client.Send(c.ctx, "ann", Remark{"next"})
+	c.must(err)
+	await.True(t, "the command is listed", func() bool {
+		refused, err := client.Refused(c.ctx)
+		return err == nil && len(refused) == 1 && refused[0].ID == "large"
+	})
 }

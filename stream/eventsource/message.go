@@ -138,7 +138,7 @@ func (m *message) check(key string) error {
 	case m.Kind != kindCommand && !fromEntity:
 		return fmt.Errorf("a caller cannot send a message of the kind %.100q", m.Kind)
 	case len(m.Data) > maxCommandBytes && m.Kind == kindCommand:
-		return fmt.Errorf("the command has %d bytes: use at most %d", len(m.Data), maxCommandBytes)
+		return fmt.Errorf("the command has %d bytes: use at most %d", m.dataSize(), maxCommandBytes)
 	case len(m.Type) > maxNameBytes:
 		return checkName("type", m.Type)
 	case m.Entity == "" && strings.HasPrefix(m.ID, entityinfo.OwnIDPrefix):
@@ -188,7 +188,8 @@ type Command struct {
 //
 // No caller sees these commands' errors. If the entity refuses a command, for example because the handler returns an
 // error, the command appears in [Client.Refused]. If the entity can't process it, for example because the handler
-// panics, the key is parked; see [ErrParked]. When you read the topic, Data is nil for records that aren't commands.
+// panics, the key is parked; see [ErrParked]. When you read the topic, Data is nil for records that aren't commands,
+// and for a stream's commands that were too large.
 func (e *Entity[S]) Commands() topology.Topic[string, Command] {
 	return topology.NewTopic[string, Command](entityinfo.Commands.Of(e.def.name), serde.String, commandSerde{e.def}, e.def.commandsOptions()...)
 }
@@ -197,21 +198,42 @@ type commandSerde struct{ def *definition }
 
 func (commandSerde) Name() string { return commandFormat }
 
-// Append doesn't limit the nesting. A stream derives its commands from stored records, so an error here would fail its task at
-// every restart. The entity refuses a command that is too deep for it, and continues.
+// Append doesn't limit the data's size or nesting. A stream derives its commands from stored records, so an error here would fail
+// its task at every restart. The entity refuses a command that is too large or too deep for it, and continues.
 func (s commandSerde) Append(dst []byte, c Command) ([]byte, error) {
 	m, err := s.def.commandMessage(c)
-	if err = cmp.Or(err, m.check("key")); err != nil {
+	if err != nil {
 		return dst, err
 	}
+	withoutData := m
+	withoutData.Data = nil
+	if err := withoutData.check("key"); err != nil {
+		return dst, err
+	}
+	if len(m.Data) > maxCommandBytes {
+		m.Data = placeholderFor(m.Data)
+	}
 	return appendJSON(dst, &m)
+}
+
+// CheckNew implements [input.Limited]. Unlike a stream, a Writer has a caller who can act on the error.
+func (commandSerde) CheckNew(encoded []byte) error {
+	if len(encoded) <= maxCommandBytes {
+		return nil
+	}
+	var m message
+	if err := json.Unmarshal(encoded, &m); err != nil {
+		return err
+	}
+	return m.check("key")
 }
 
 func (s commandSerde) Decode(src []byte) (c Command, err error) {
 	var m message
 	err = json.Unmarshal(src, &m)
 	c = Command{ID: m.ID, Cause: m.Cause, IfVersion: m.Expect, Metadata: m.Metadata}
-	if h := s.def.handlers[route{name: m.Type}]; err == nil && h != nil && m.Kind == kindCommand {
+	_, isLeftOut := sizeLeftOut(m.Data)
+	if h := s.def.handlers[route{name: m.Type}]; err == nil && h != nil && m.Kind == kindCommand && !isLeftOut {
 		c.Data, err = h.decode(m.Data)
 	}
 	return c, err
