@@ -77,6 +77,10 @@ func New(compiled *topology.Plan, cfg Config) (*App, error) {
 	if len(p.SubTopologies) == 0 {
 		return nil, errors.New("stream: the plan is empty: the topology reads no topic")
 	}
+	// The stored manifest will also have the app's history, so a start checks it again. Comparing a huge program first would be slow.
+	if _, err := manifest.New(p, cfg.AppID, nil).EncodeWithinLimits(); err != nil {
+		return nil, fmt.Errorf("stream: %w", err)
+	}
 	if cfg.Guarantee == AtLeastOnce {
 		if err := p.CheckAtLeastOnce(); err != nil {
 			return nil, fmt.Errorf("stream: %w", err)

@@ -3,6 +3,7 @@ package program_test
 import (
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 
@@ -24,13 +25,18 @@ type redeployedApp struct {
 
 type appVersion func(in *topology.Stream[string, string])
 
-// deployFirst runs the app's first version over one record, whose value is "tea".
-func deployFirst(t *testing.T, first appVersion) redeployedApp {
-	a := redeployedApp{
+// newApp returns an app that has never run.
+func newApp(t *testing.T) redeployedApp {
+	return redeployedApp{
 		t:      t,
 		broker: brokertest.Start(t, brokertest.InMemoryDisk()).Addr(),
 		input:  topology.NewTopic("in", serde.String, serde.String, topology.Partitions(1)),
 	}
+}
+
+// deployFirst runs the app's first version over one record, whose value is "tea".
+func deployFirst(t *testing.T, first appVersion) redeployedApp {
+	a := newApp(t)
 	a.accepts(first) // creates the topic
 	w, err := stream.NewWriter(stream.Config{Bootstrap: []string{a.broker}}, a.input)
 	if err != nil {
@@ -48,7 +54,10 @@ func (a redeployedApp) run(version appVersion, arguments []string) error {
 	top := topology.New()
 	version(top.From(a.input))
 	p := program.New("shop", top, program.Logger(slog.New(slog.DiscardHandler)))
-	p.Args = append(arguments, "--bootstrap", a.broker, "--data-dir", a.t.TempDir(), "--http=", "--until-end")
+	p.Args = append(arguments, "--bootstrap", a.broker, "--data-dir", a.t.TempDir(), "--http=")
+	if !slices.Contains(arguments, "--plan") {
+		p.Args = append(p.Args, "--until-end")
+	}
 	p.Stdout = io.Discard
 	p.Stderr = io.Discard
 	return p.Run(a.t.Context())

@@ -122,6 +122,35 @@ func CheckSize(data []byte) error {
 	return nil
 }
 
+// TooLarge returns the error for a program whose manifest can't be stored. limit is a text such as "10000 operators".
+func TooLarge(limit string) error {
+	return fmt.Errorf("the program is too large: its description exceeds the limit of %s: combine or remove operators or rules, or split the app "+
+		"into several that are connected by topics; removed stores count until `leat app prune`", limit)
+}
+
+// CheckNewSize is [CheckSize] for a manifest that is about to be stored. Its error is meant for the program's author.
+func CheckNewSize(data []byte) error {
+	if CheckSize(data) != nil {
+		return TooLarge(fmt.Sprintf("%d elements (about 8,000 operators)", MaxElements))
+	}
+	return nil
+}
+
+// EncodeWithinLimits is like [Manifest.Encode], but returns an error if readers would refuse the result for its size.
+func (m *Manifest) EncodeWithinLimits() ([]byte, error) {
+	encoded, err := m.Encode()
+	if err != nil {
+		return nil, err
+	}
+	if err := CheckNewSize(encoded); err != nil {
+		return nil, err
+	}
+	if m.hasTooManyParts() {
+		return nil, TooLarge(fmt.Sprintf("%d operators, stores or topics", maxParts))
+	}
+	return encoded, nil
+}
+
 // UnmarshalJSON validates the manifest, and derives the fields that aren't stored. Unlike [Decode], it also runs if
 // the manifest is part of another document, such as a savepoint's index.
 func (m *Manifest) UnmarshalJSON(data []byte) error {
@@ -148,12 +177,18 @@ func (m *Manifest) UnmarshalJSON(data []byte) error {
 // methods take quadratic time.
 const maxParts = 10_000
 
+func (m *Manifest) hasTooManyParts() bool {
+	stores := len(m.Stores) + len(m.RetiredStores)
+	topics := len(m.Topics) + len(m.Repartitions) + len(m.RetiredRepartitions)
+	return max(len(m.Operators), stores, topics) > maxParts
+}
+
 // validate returns an error if no program could have written the manifest. It leaves out the operators' names, because a
 // stateless operator may have any name.
 func (m *Manifest) validate() error {
 	stores := slices.Concat(m.Stores, m.RetiredStores)
 	topics := slices.Concat(m.Topics, m.Repartitions, m.RetiredRepartitions)
-	if max(len(m.Operators), len(stores), len(topics)) > maxParts {
+	if m.hasTooManyParts() {
 		return fmt.Errorf("it has more than %d operators, stores or topics", maxParts)
 	}
 	names := slices.Concat([]string{m.App}, m.Globals, m.Declared, m.Redrives)

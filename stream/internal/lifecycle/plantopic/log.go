@@ -2,6 +2,7 @@ package plantopic
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
@@ -114,8 +116,8 @@ func withWayOut(err error) error {
 
 // Swap implements [transition.Log]. The plan topic must exist.
 func (l *Log) Swap(ctx context.Context, next transition.Record) error {
-	if manifest.CheckSize(next.Manifest) != nil { // nobody could read it again
-		return fmt.Errorf("the program's description exceeds the limit of %d elements: remove operators or rules, or split the app", manifest.MaxElements)
+	if err := manifest.CheckNewSize(next.Manifest); err != nil { // nobody could read it again
+		return err
 	}
 	var value bytes.Buffer
 	encoder := json.NewEncoder(&value)
@@ -144,6 +146,42 @@ func (l *Log) Swap(ctx context.Context, next transition.Record) error {
 		return transition.ErrConflict
 	}
 	return l.lockOut(ctx, next)
+}
+
+// Encode returns a manifest's encoding, or an error if the log couldn't store it. Call it before the deploy changes anything.
+func (l *Log) Encode(ctx context.Context, m *manifest.Manifest) ([]byte, error) {
+	encoded, err := m.EncodeWithinLimits()
+	if err != nil || len(encoded) <= plan.MaxManifestBytes {
+		return encoded, err
+	}
+	limit, err := l.maxBatchBytes(ctx)
+	if errors.Is(err, client.ErrNotAuthorized) { // only the write can tell
+		return encoded, nil
+	} else if err != nil {
+		return nil, err
+	}
+	compressed, err := record.Compress(nil, codec, encoded)
+	if err != nil {
+		return nil, err
+	}
+	if min(len(encoded), len(compressed)) > limit {
+		return nil, manifest.TooLarge(fmt.Sprintf("%d compressed bytes (max.message.bytes of topic %q)", limit, plan.ManifestTopicName(l.app)))
+	}
+	return encoded, nil
+}
+
+// maxBatchBytes returns the plan topic's size limit, which applies after compression. The topic's owner may have raised it.
+func (l *Log) maxBatchBytes(ctx context.Context) (int, error) {
+	topic := plan.ManifestTopicName(l.app)
+	found, err := l.client.Topics(ctx, topic) // TopicConfigs would wait for a missing topic to appear
+	if err != nil || found[topic] == nil {
+		return maxRowBytes, err
+	}
+	configs, err := l.client.TopicConfigs(ctx, topic)
+	if err != nil {
+		return 0, err
+	}
+	return strconv.Atoi(cmp.Or(configs[topic]["max.message.bytes"].Value, ownChoice["max.message.bytes"]))
 }
 
 // LockOutOldReleases keeps the releases before 0.2 from running an app whose record r has had a commit. [Log.Swap] does

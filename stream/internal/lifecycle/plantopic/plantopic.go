@@ -105,8 +105,11 @@ type entry struct {
 	value []byte
 }
 
+// codec compresses the plan topic's records.
+const codec = record.CodecLZ4
+
 func writeAll(ctx context.Context, c *client.Client, app string, entries []entry, now time.Time) error {
-	producer, err := c.NewProducer(ctx, client.ProducerConfig{Codec: record.CodecLZ4})
+	producer, err := c.NewProducer(ctx, client.ProducerConfig{Codec: codec})
 	if err != nil {
 		return err
 	}

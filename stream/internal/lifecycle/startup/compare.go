@@ -68,6 +68,11 @@ func (c *Checker) Compare(ctx context.Context) (*deploy.Comparison, error) {
 		return nil, err
 	}
 	compared := v.compared
+	if refusalOf(compared) == nil {
+		if err := c.checkNextSize(ctx, compared.Change.From(v.previous), v.commits); err != nil {
+			return nil, err
+		}
+	}
 	if isOld := r.Generation == 0 && r.Manifest != nil; isOld { // see package legacy
 		c.warnOfUpgrade(compared)
 	}
@@ -142,10 +147,20 @@ func (c *Checker) Check(ctx context.Context) error {
 	if err := c.Topics.LayOut(ctx, createdAtStart...); err != nil {
 		return err
 	}
-	compared, err := c.comparePlans(ctx, nil, c.Topics.Manifest(), admittedStage) // as after a reset
-	if err == nil && compared.Class == deploy.Incompatible {
+	program := c.Topics.Manifest()
+	compared, err := c.comparePlans(ctx, nil, program, admittedStage) // as after a reset
+	if err != nil {
+		return err
+	}
+	if compared.Class == deploy.Incompatible {
 		return refusal(compared.Differences)
 	}
+	return c.checkNextSize(ctx, deploy.NewChange(program.FirstPredecessor(nil), program), nil)
+}
+
+// checkNextSize returns an error if the manifest that a change leads to would be too large to store.
+func (c *Checker) checkNextSize(ctx context.Context, change *deploy.Change, commits deploy.Commits) error {
+	_, err := c.lifecycle.Encode(ctx, change.Succeed(commits).Manifest())
 	return err
 }
 
@@ -221,7 +236,7 @@ func (c *Checker) judge(ctx context.Context, v *verdict, at stage) (err error) {
 	} else if !c.AcceptLostRecords {
 		v.deployment.NeedsAllOf = deploy.NeedsAllOf(v.manifest, v.commits.LacksRecordsOf)
 	}
-	v.encoded, err = v.manifest.Encode()
+	v.encoded, err = c.lifecycle.Encode(ctx, v.manifest)
 	return err
 }
 

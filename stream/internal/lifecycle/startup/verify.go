@@ -159,6 +159,6 @@ func (d *Deployer) adoptRebuild(ctx context.Context, v *verdict, outcome deploy.
 	adopted := deploy.Deployment(v.manifest)
 	adopted.NeedsAllOf = v.deployment.NeedsAllOf
 	v.deployment = adopted
-	v.encoded, err = v.manifest.Encode()
+	v.encoded, err = d.checker.lifecycle.Encode(ctx, v.manifest)
 	return err
 }
