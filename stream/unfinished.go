@@ -73,7 +73,7 @@ func (a *App) resumeOperation(ctx context.Context, app offline.App, basis *offli
 		if err != nil {
 			return err
 		}
-		return upgrade.Finish(ctx, app, op)
+		return upgrade.Finish(ctx, app, op, a.plan)
 	case transition.Rescale:
 		return rescale.Resume(ctx, rescale.Config{App: app, Plan: a.plan, Now: time.Now, SenderDelay: rescale.SenderDelay}, basis)
 	}

@@ -60,7 +60,7 @@ func extend(in flow, e run.Extension, forward run.Compile) flow {
 	for _, mistake := range e.Mistakes {
 		in.t.mistake(e.Name, "%v", mistake)
 	}
-	n := graph.Node{Name: e.Name, Kind: e.Kind, Properties: e.Properties, Routing: e.Routing, Detail: e.Detail, Rules: e.Rules}
+	n := graph.Node{Name: e.Name, Kind: e.Kind, Properties: e.Properties, Routing: e.Routing, Detail: e.Detail, Rules: e.Rules, Converter: e.Converter}
 	op := in.stateful(n, &options{}, state.Spec{KeyFormat: e.Format, ValueFormat: e.Format})
 	id := op.add(e.Compile)
 	// The compiler assumes that a keyed operator's results are still partitioned by key. An extension emits new keys, so add a

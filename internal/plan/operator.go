@@ -55,6 +55,8 @@ type Traits struct {
 	Mergeable bool
 	// Rules describes a metrics rollup's rules, so that a deploy can compare them.
 	Rules []rollupinfo.Rule
+	// Converter is set for the merger of a metrics rollup. It converts the state that a release before 0.1 has stored.
+	Converter rollupinfo.Converter
 	// Windows is nil unless the operator is windowed.
 	Windows *Windows
 	// Rank is the compiler's number for the operator's source or timers. See [Rank].

@@ -165,7 +165,7 @@ func (c *collector) appendSnapshot(dst []byte, drain drain) []byte {
 		last = slot
 	}
 	for _, r := range c.rules {
-		for labels, g := range r.groups {
+		for labels, g := range entries(&c.journal, r.groups) {
 			dst = drain(g.append(metric.AppendText(metric.AppendInts(dst, int64(r.id)), labels)))
 		}
 	}

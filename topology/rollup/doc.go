@@ -38,4 +38,5 @@
 //   - rate.go: how rates are measured
 //   - first_window.go, edit.go and rewind.go: what happens at the first start, after a rule change, and after a reset
 //   - journal.go: how the state is saved
+//   - convert.go: how the state of a release before 0.1 is converted
 package rollup

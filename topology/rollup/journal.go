@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"iter"
+	"maps"
 	"slices"
 
 	"github.com/golang/snappy"
@@ -59,6 +61,8 @@ type journal struct {
 	changes []byte
 	// outdated is set after a change that the journal can't express. It forces a snapshot at the next flush.
 	outdated bool
+	// isSorted makes a snapshot's bytes depend only on the state. Tasks don't need that, and save the time.
+	isSorted bool
 
 	// saved caches the stored JSON rows by kind, so that save can skip unchanged values.
 	saved            map[byte][]byte
@@ -67,6 +71,20 @@ type journal struct {
 
 // extent is the compressed size of the snapshot or of the journal.
 type extent struct{ rows, bytes int }
+
+// entries yields a map's entries in the order for a snapshot.
+func entries[K cmp.Ordered, V any](j *journal, m map[K]V) iter.Seq2[K, V] {
+	if !j.isSorted {
+		return maps.All(m)
+	}
+	return func(yield func(K, V) bool) {
+		for _, key := range slices.Sorted(maps.Keys(m)) {
+			if !yield(key, m[key]) {
+				return
+			}
+		}
+	}
+}
 
 func rowKey(kind byte, number int) []byte {
 	return binary.BigEndian.AppendUint32([]byte{kind}, uint32(number))

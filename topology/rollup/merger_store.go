@@ -34,12 +34,12 @@ func (m *merger) appendSnapshot(dst []byte, drain drain) []byte {
 	head, _ := json.Marshal(m.head) // can't fail, because the head holds only integers
 	dst = m.inbox.append(metric.AppendText(dst, head), drain)
 	dst = metric.AppendInts(dst, int64(len(m.reports)))
-	for collector, report := range m.reports {
+	for collector, report := range entries(&m.journal, m.reports) {
 		dst = report.append(metric.AppendInts(dst, collector))
 	}
 	for _, r := range slices.Concat(m.rules, m.retired) {
 		dst = metric.AppendInts(dst, r.written, int64(len(r.groups)))
-		for labels, g := range r.groups {
+		for labels, g := range entries(&m.journal, r.groups) {
 			dst = drain(g.append(metric.AppendText(dst, labels)))
 		}
 	}

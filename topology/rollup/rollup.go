@@ -57,7 +57,7 @@ func Aggregate(samples *topology.Stream[string, Batch], name string, config Conf
 		},
 	})
 	return extend[Sample](cells.Repartition(name+"-cells"), run.Extension{
-		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes, Rules: planned,
+		Name: name, Detail: "merges the partitions", Format: format, Mistakes: mistakes, Rules: planned, Converter: converter{config},
 		Kind: "rollup", Properties: stage, Routing: graph.Routing{Whole: true}, Key: serde.String, Value: sampleSerde{},
 		Compile: func(i *run.Instance, n *graph.Node) any {
 			return run.Sink[string, []byte](newMerger(i, n, configured).process)

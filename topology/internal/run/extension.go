@@ -23,6 +23,8 @@ type Extension struct {
 	Compile Compile
 	// Rules lists the rules of a metrics rollup.
 	Rules []rollupinfo.Rule
+	// Converter converts a metrics rollup's state from before 0.1.
+	Converter rollupinfo.Converter
 	// Mistakes make Build fail.
 	Mistakes []error
 }

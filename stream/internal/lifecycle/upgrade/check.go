@@ -43,6 +43,9 @@ func (m *matching) check(ctx context.Context, c *client.Client, p *plan.Physical
 		}
 	}
 	m.work.Stores = copied
+	if err := trial.checkRollups(ctx); err != nil {
+		return err
+	}
 	for _, e := range m.work.Entities {
 		for partition := range e.Partitions {
 			if err := e.convert(ctx, c, old, partition, func(entityinfo.Part, rows.Row) error { return nil }); err != nil {

@@ -13,7 +13,7 @@
 //     changes nothing, and lists what would be lost.
 //  2. [Proposal.Commit] commits the new manifest, as an operation of package transition. It fails while a process is running.
 //  3. [Finish] locks the old release out, and records the old offsets. It then completes the entities (entities.go), copies
-//     each store to a new changelog (stores.go), copies the unread records of each repartition topic to its end
+//     each store to a new changelog (stores.go, rollups.go), copies the unread records of each repartition topic to its end
 //     (repartitions.go) and the unread lines of standard input to its source (stdin.go), and commits today's checkpoints (offsets.go).
 //
 // # Why a kill does no harm

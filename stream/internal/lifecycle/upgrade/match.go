@@ -134,6 +134,8 @@ type matching struct {
 	replaced []string
 	// losses describes what can be neither converted nor recomputed.
 	losses []string
+	// rollupStores lists the old rollups' stores whose names the program has.
+	rollupStores []manifest.Store
 	// suppressors maps an aggregation's store to the store that held its windows back until they closed. Today's aggregation does
 	// that itself.
 	suppressors map[string]*oldStore
@@ -245,7 +247,7 @@ func (m *matching) matchStore(s *manifest.Store) {
 	case was == nil:
 		m.lose("the past of store %q, which the old program lacks, and which would start empty", s.Name)
 	case isOldRollup(was.Value):
-		m.loseRollup(s.Name)
+		m.rollupStores = append(m.rollupStores, was.Store)
 	case was.Changelog != "":
 		m.adopt(s, was, original != "")
 	}

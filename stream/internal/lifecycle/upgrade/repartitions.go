@@ -24,7 +24,7 @@ type repartitionWork struct {
 	Upstream []string `json:"upstream,omitempty"`
 }
 
-// The first bytes of the header [plan.HeaderTime] in the markers of 5b39a483.
+// The first bytes of the header [plan.HeaderTime] in the markers of 5b39a483. The watermark records of 656e61fb have the second.
 const markerKind, busyMarkerKind = 2, 3
 
 // timeHeader returns the value of a record's [plan.HeaderTime], or nil.
@@ -37,13 +37,17 @@ func timeHeader(r *plan.Record) []byte {
 
 // eachUnread passes the records in a partition that the old release hasn't processed to each.
 func (old *oldPosition) eachUnread(ctx context.Context, c *client.Client, p client.Partition, each func(*plan.Record) error) error {
-	commit := old.at(p)
-	note, err := commit.note()
+	note, err := old.at(p).note()
 	if err != nil {
 		return err
 	}
-	input := checkpoint.Input{Sorter: note.RepartitionSorter()}
-	return old.read(ctx, c, p, commit.Offset, func(r *plan.Record) error {
+	return old.eachUnprocessed(ctx, c, p, checkpoint.Input{Sorter: note.RepartitionSorter()}, each)
+}
+
+// eachUnprocessed passes the records from a partition's committed offset on to each, except for markers and for those that the
+// task's sorter had released.
+func (old *oldPosition) eachUnprocessed(ctx context.Context, c *client.Client, p client.Partition, input checkpoint.Input, each func(*plan.Record) error) error {
+	return old.read(ctx, c, p, old.at(p).Offset, func(r *plan.Record) error {
 		header := timeHeader(r)
 		isMarker := len(header) > 0 && (header[0] == markerKind || header[0] == busyMarkerKind)
 		if isMarker || input.Processed(checkpoint.SortKey{Turn: plan.StampOf(r).Turn, Offset: r.Offset}) {

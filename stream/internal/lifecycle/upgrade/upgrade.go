@@ -29,6 +29,7 @@ type work struct {
 	Repartitions []repartitionWork `json:"repartitions,omitempty"`
 	Entities     []entityWork      `json:"entities,omitempty"`
 	Inputs       []inputWork       `json:"inputs,omitempty"`
+	Rollups      []rollupWork      `json:"rollups,omitempty"`
 	// Marks counts the operators that may punctuate in the tasks that read a topic. See [checkpoint.Task.Marks].
 	Marks map[string]int `json:"marks,omitempty"`
 	// KeepsOffsets is set for an app of 656e61fb. Only the offsets in Repartitions change.
@@ -55,6 +56,7 @@ type Proposal struct {
 	// Losses describes what can be neither converted nor recomputed. Each item can follow "would lose".
 	Losses []string
 
+	plan     *plan.Physical
 	record   transition.Record
 	work     work
 	replaced []string
@@ -67,11 +69,14 @@ func Propose(ctx context.Context, c *client.Client, r transition.Record, p *plan
 	if err != nil {
 		return nil, err
 	}
+	if err := m.pairRollups(p); err != nil {
+		return nil, err
+	}
 	m.work.Marks = countMarks(p, program.App)
 	if err := m.check(ctx, c, p, now); err != nil {
 		return nil, fmt.Errorf("check what a release from before 0.1 has stored: %w", err)
 	}
-	return &Proposal{Manifest: m.converted, Losses: m.losses, record: r, work: m.work, replaced: m.replaced}, nil
+	return &Proposal{Manifest: m.converted, Losses: m.losses, plan: p, record: r, work: m.work, replaced: m.replaced}, nil
 }
 
 func matchRecord(ctx context.Context, c *client.Client, r transition.Record, p *plan.Physical, program *manifest.Manifest) (*matching, error) {
@@ -127,7 +132,7 @@ func (p *Proposal) Commit(ctx context.Context, app offline.App) error {
 	if err != nil {
 		return err
 	}
-	return Finish(ctx, app, op)
+	return Finish(ctx, app, op, p.plan)
 }
 
 // checkCreatable returns an error if the client may not create a manifest's missing topics. The old ACLs named each topic.
@@ -147,10 +152,10 @@ func checkCreatable(ctx context.Context, c *client.Client, m *manifest.Manifest)
 	return err
 }
 
-// Finish does the work of a committed conversion, also after an interruption.
-func Finish(ctx context.Context, app offline.App, op *offline.Operation) error {
+// Finish does the work of a committed conversion, also after an interruption. p supplies the converters of its rollups.
+func Finish(ctx context.Context, app offline.App, op *offline.Operation, p *plan.Physical) error {
 	return op.Finish(ctx, func(ctx context.Context, op *offline.Operation) (err error) {
-		c := &conversion{App: app, op: op, resumeAt: map[client.Partition]int64{}}
+		c := &conversion{App: app, op: op, plan: p, resumeAt: map[client.Partition]int64{}}
 		if err := op.DecodeDetail(&c.work); err != nil {
 			return err
 		}
@@ -167,6 +172,7 @@ type conversion struct {
 	offline.App
 	work
 	op       *offline.Operation
+	plan     *plan.Physical
 	manifest *manifest.Manifest
 	// resumeAt has, for each partition that receives copies of unread records, the offset at which they begin.
 	resumeAt map[client.Partition]int64
@@ -181,6 +187,7 @@ func (c *conversion) run(ctx context.Context) error {
 		{"creating topics", c.createTopics},
 		{"completing the entities", c.completeEntities},
 		{"copying the stores", c.copyStores},
+		{"converting the rollups", c.convertRollups},
 		{"copying the records in flight", c.copyRepartitions},
 		{"copying the unread input", c.copyInputs},
 		{"setting the offsets", c.commitOffsets},
@@ -244,6 +251,9 @@ func (w *work) topics() (topics []string) {
 	}
 	for _, in := range w.Inputs {
 		topics = append(topics, in.Name)
+	}
+	for _, r := range w.Rollups {
+		topics = append(topics, r.Collector.From, r.Merger.From, r.Topic)
 	}
 	for _, e := range w.Entities {
 		topics = append(topics, e.topics()...)

@@ -43,8 +43,8 @@ func TestOlderCheckpointsNeedAReset(t *testing.T) {
 	s.finish()
 }
 
-// Only the rollup's state has an older format. The other apps must continue as they are.
-func TestOlderRollupStartsEmpty(t *testing.T) {
+// The plan claims that the rollup's state has an older format, so its conversion fails. The other apps must continue as they are.
+func TestUnconvertibleRollupStartsEmpty(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	s := newSite(t, extract(t, readableData))

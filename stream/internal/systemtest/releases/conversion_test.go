@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -14,11 +13,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/rs/zerolog"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan/metric"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
@@ -27,38 +29,8 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/upgrade/legacy"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/rollup"
 )
-
-// unconvertible lists each release's apps whose state can be neither converted nor recomputed.
-var unconvertible = map[string][]string{"5b39a483": {"meters"}, "656e61fb": {"meters"}}
-
-// acceptLoss follows the advice for an old rollup, which must then process its unread samples and new ones.
-func (s site) acceptLoss(t *testing.T, app string) {
-	config := s.appConfig(app)
-	err := runUntil(t, config, apps[app], isReady)
-	wantError(t, err, "nothing was changed", `the open intervals and the totals in store "rules-series"`, "--accept-lost-records")
-	config.AcceptLostRecords = true
-	must(t, runUntil(t, config, apps[app], isReady))
-
-	// The second minute ends with the first sample that the old release hasn't received, so only the third is complete.
-	complete := newStream()
-	for key, values := range expected(newInput())[app][app].values {
-		if strings.Contains(key, "queue_length") && strings.HasSuffix(key, nameAt("", 3*time.Minute)) {
-			complete.values[key] = values
-		}
-	}
-	ctx, stop := context.WithCancel(t.Context())
-	var running errgroup.Group
-	running.Go(func() error { return s.command(ctx, t, app) })
-	await.True(t, "the rollup has results", func() bool {
-		must(t, feeds[app](ctx, s.config(), later))
-		got := s.read(t, app)
-		maps.DeleteFunc(got, func(key string, _ []string) bool { return complete.values[key] == nil })
-		return len(got) > 0 && len(complete.compare(t, got)) == 0
-	})
-	stop()
-	must(t, running.Wait())
-}
 
 // stopRetention keeps the windows' changelogs of 1363a66, which expire by the clock, as if the recording had just been made.
 func (s site) stopRetention(t *testing.T) {
@@ -158,7 +130,7 @@ func wantError(t *testing.T, err error, texts ...string) {
 // Each attempt is interrupted one step later than the previous one, and repeats that one's work.
 func TestInterruptedConversion(t *testing.T) {
 	slow.Test(t)
-	for release, names := range map[string][]string{"1363a66": {"windows", "flight"}, "afc7905": {"patient"}, "5b39a483": {"flight", "bank"}} {
+	for release, names := range map[string][]string{"1363a66": {"windows", "flight"}, "afc7905": {"patient"}, "5b39a483": {"flight", "bank", "meters"}, "656e61fb": {"meters"}} {
 		t.Run(release, func(t *testing.T) {
 			s := openRelease(t, release)
 			for _, app := range names {
@@ -319,6 +291,48 @@ func TestConversionSaysWhatWouldBeLost(t *testing.T) {
 	wantError(t, runUntil(t, accepting, renamed, isReady), "--accept-lost-records")
 	accepting.AcceptLostRecords = true
 	must(t, runUntil(t, accepting, renamed, isReady))
+}
+
+// The recording has no cells in flight, so the test adds one, as if a third pod had had a long queue for a moment.
+func TestRollupKeepsCellsInFlight(t *testing.T) {
+	slow.Test(t)
+	s := openRelease(t, "656e61fb")
+	group := string(rollup.NewLabels("queue_length", map[string]string{"job": "api"}))
+	message := metric.AppendInts(nil, 0, int64(uint32(xxhash.Sum64String("job2"))|1))
+	message = metric.AppendText(metric.AppendText(message, group), "")
+	message = metric.AppendInts(message, origin.Add(2*time.Minute).UnixMilli(), 0, 1, 0, 0, 0) // one sample in the second minute
+	const average, peak = 905, 5000
+	for _, value := range []float64{average, average, peak, 0, 0} { // sum, min, max, last and increase
+		message = metric.AppendFloat(message, value, 0)
+	}
+	message = metric.AppendInts(metric.AppendText(message, ""), 0) // neither quantiles nor a histogram
+	producer, err := kgo.NewClient(kgo.SeedBrokers(s.address))
+	must(t, err)
+	defer producer.Close()
+	key := fmt.Append(nil, xxhash.Sum64String(group)%128)
+	must(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "meters-rules-cells-repartition", Key: key, Value: message}).FirstErr())
+
+	want := rollups()
+	want.values[nameAt(`job2:queue_length:max1m{job="api"}`, 2*time.Minute)] = []any{peak}
+	s.finish(t, "meters", map[string]output{"meters": want})
+}
+
+// 5b39a483 stored only a hash of each rule, so the state of a changed rule has no meaning.
+func TestChangedRollupRuleIsALoss(t *testing.T) {
+	slow.Test(t)
+	s := openRelease(t, "5b39a483")
+	changed := func(t *topology.Topology) {
+		rule := rollup.Rule{Name: "job2", Match: "queue_length", By: []string{"job"}, Every: []time.Duration{time.Minute}, Outputs: []rollup.Output{rollup.Max}}
+		rollup.Aggregate(t.From(samples), "rules", rollup.Config{Rules: []rollup.Rule{rule}}).
+			Map(func(key string, s rollup.Sample) (string, float64) { return key, s.Value }).
+			To(out[float64]("meters"))
+	}
+	config := s.appConfig("meters")
+	check := s.unchanged(t, "meters")
+	wantError(t, runUntil(t, config, changed, isReady), `in rollup "rules", the open intervals and the totals of 1 of the old rules`, "--accept-lost-records")
+	check()
+	config.AcceptLostRecords = true
+	must(t, runUntil(t, config, changed, isReady))
 }
 
 func TestExpiredChangelogIsALoss(t *testing.T) {

@@ -86,7 +86,6 @@ func (w way) test(t *testing.T, r recording) {
 			if w.prepare != nil {
 				target = w.prepare(s, t, app)
 			}
-			target.lost = unconvertible[filepath.Base(string(r))]
 			target.finish(t, app, outputs[app])
 		})
 	}
@@ -98,8 +97,6 @@ type site struct {
 	dir string
 	// previous is the cluster from which the app has moved, or nil. It has the results from before the move.
 	previous *cluster
-	// lost lists the apps whose state can't be converted.
-	lost []string
 	// confirmations holds the flags with which an app accepts that it repeats its pending calls.
 	confirmations map[string][]string
 }
@@ -183,10 +180,6 @@ func (s site) command(ctx context.Context, t *testing.T, app string, more ...str
 
 // finish runs an app until its outputs are complete, and checks them once it has stopped.
 func (s site) finish(t *testing.T, app string, outputs map[string]output) {
-	if slices.Contains(s.lost, app) {
-		s.acceptLoss(t, app)
-		return
-	}
 	ctx, stop := context.WithTimeout(t.Context(), *patience)
 	var running errgroup.Group
 	running.Go(func() error {
