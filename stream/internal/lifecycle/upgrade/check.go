@@ -189,7 +189,7 @@ func (t trial) checkUnreadInputs(ctx context.Context) error {
 	for _, o := range t.position.Commits {
 		isInput := func(was manifest.Topic) bool { return was.Topic == o.Topic && was.Role == manifest.Source }
 		wasRead := slices.ContainsFunc(t.old.Topics, isInput) || strings.HasSuffix(o.Topic, plan.RedriveSuffix)
-		isMoved := slices.ContainsFunc(t.work.Inputs, func(in inputWork) bool { return in.Name == o.Topic })
+		isMoved := o.canMove() && slices.ContainsFunc(t.work.Inputs, func(in inputWork) bool { return in.Name == o.Topic })
 		if !wasRead || isMoved || t.converted.CountsAsLag(o.Topic) {
 			continue
 		}

@@ -88,22 +88,27 @@ func (c *conversion) convertCommit(old oldCommit, topicID [16]byte) (o client.Of
 		o.Metadata, err = sink.Encode()
 		return o, err
 	}
-	note, err := old.note()
-	if err != nil {
-		return o, err
-	}
-	saved := note.Common
-	if offset, hasCopies := c.resumeAt[old.partition()]; hasCopies {
+	if offset, isRepartition := c.resumeAt[old.partition()]; isRepartition {
 		o.Offset = offset
-	} else {
-		saved, err = note.Checkpoint(old.Offset)
 	}
+	saved, err := c.convertCheckpoint(old)
 	if err != nil {
 		return o, err
 	}
 	c.complete(&saved, old.Topic, topicID)
 	o.Metadata, err = saved.Encode()
 	return o, err
+}
+
+func (c *conversion) convertCheckpoint(old oldCommit) (checkpoint.Checkpoint, error) {
+	if input, isReplaced := c.replacedBy(old.Topic); isReplaced {
+		return c.Old.feedCheckpoint(input, old.Partition)
+	}
+	if _, isRepartition := c.resumeAt[old.partition()]; isRepartition {
+		note, err := old.note()
+		return note.Common, err
+	}
+	return old.checkpoint()
 }
 
 // complete fills in the fields of a checkpoint that the old release didn't store.

@@ -47,6 +47,15 @@ func (o oldCommit) note() (legacy.Note, error) {
 	return note, nil
 }
 
+// checkpoint decodes the metadata of an offset in an input topic.
+func (o oldCommit) checkpoint() (checkpoint.Checkpoint, error) {
+	note, err := o.note()
+	if err != nil {
+		return checkpoint.Initial(), err
+	}
+	return note.Checkpoint(o.Offset)
+}
+
 // transactionPoll is how often to check whether the old processes' transactions have ended.
 const transactionPoll = 100 * time.Millisecond
 

@@ -2,7 +2,6 @@ package upgrade
 
 import (
 	"context"
-	"maps"
 	"math"
 	"slices"
 
@@ -80,11 +79,11 @@ func (c *conversion) copyRepartitions(ctx context.Context) error {
 			return err
 		}
 	}
-	ends, err := c.Client.ListOffsets(ctx, all, client.LatestOffset, false) // which skips the copies of earlier attempts
+	var err error
+	c.resumeAt, err = c.Client.ListOffsets(ctx, all, client.LatestOffset, false) // which skips the copies of earlier attempts
 	if err != nil {
 		return err
 	}
-	maps.Copy(c.resumeAt, ends)
 	for _, t := range slices.DeleteFunc(slices.Clone(c.Repartitions), func(t repartitionWork) bool { return t.Skip }) {
 		limit, err := c.Old.timeLimit(t, timestamps)
 		if err != nil {

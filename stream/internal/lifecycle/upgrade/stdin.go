@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/offline"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/manifest"
@@ -40,20 +41,75 @@ func (c *conversion) copyInputs(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		ends, err := c.Client.ListOffsets(ctx, topic.All(), client.LatestOffset, false) // which skips the copies of earlier attempts
+		// A reset or a rebuild reads the feed from its start, so it must have each record once. Every attempt copies the records in
+		// the same order, and continues where the previous one has stopped.
+		copied, err := countRecords(ctx, c.Client, topic.All())
 		if err != nil {
 			return err
 		}
-		maps.Copy(c.resumeAt, ends)
 		for _, p := range c.Old.partitions(in.Name) {
+			if !c.Old.at(p).canMove() {
+				continue
+			}
 			to := client.Partition{Topic: topic.Name, Partition: p.Partition % int32(len(topic.Partitions))}
-			err := c.Old.read(ctx, c.Client, p, c.Old.at(p).Offset, func(r *plan.Record) error { return c.op.Out.Copy(ctx, to, r) })
+			err := c.Old.read(ctx, c.Client, p, c.Old.at(p).Offset, func(r *plan.Record) error {
+				if copied[to] > 0 {
+					copied[to]--
+					return nil
+				}
+				return c.op.Out.Copy(ctx, to, r)
+			})
 			if err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// countRecords returns the number of committed records in some partitions.
+func countRecords(ctx context.Context, c *client.Client, partitions []client.Partition) (map[client.Partition]int, error) {
+	ends, err := awaitStableEnds(ctx, c, partitions)
+	if err != nil {
+		return nil, err
+	}
+	counts := map[client.Partition]int{}
+	for p, end := range ends {
+		err := c.ReadRange(ctx, p, 0, end, true, func(*plan.Record) error {
+			counts[p]++
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return counts, nil
+}
+
+// canMove reports whether the records from an old input's offset on are all unread. A task that sorts its input has processed
+// some of them, and its checkpoint describes those by their offsets in the old topic.
+func (o oldCommit) canMove() bool {
+	saved, err := o.checkpoint()
+	return err == nil && saved.Input.Sorter == nil
+}
+
+// replacedBy returns the old input whose place a topic takes.
+func (c *conversion) replacedBy(topic string) (input string, isReplaced bool) {
+	input, isFeed := plan.FeedName(c.ID, topic)
+	return input, isFeed && slices.ContainsFunc(c.Inputs, func(in inputWork) bool { return in.Name == input })
+}
+
+// feedCheckpoint returns the checkpoint with which a feed's partition continues an old input's event time. The feed lacks the lines
+// that the app has processed, so a rebuild must not take it for the whole input.
+func (old *oldPosition) feedCheckpoint(input string, partition int32) (checkpoint.Checkpoint, error) {
+	was, err := old.at(client.Partition{Topic: input, Partition: partition}).checkpoint()
+	saved := checkpoint.Initial()
+	saved.Task, saved.Work = was.Task, was.Work
+	if was.Input.Clock != nil {
+		saved.Input.Clock = &checkpoint.Clock{Time: was.Input.Clock.Time}
+	}
+	saved.Provenance.Cut = slices.ContainsFunc(old.Commits, func(o oldCommit) bool { return o.Topic == input && o.Offset > 0 })
+	return saved, err
 }
 
 // createFeed creates a feed's topics, and returns the one for its records. It also writes the feed's first position, because a

@@ -155,7 +155,7 @@ func checkCreatable(ctx context.Context, c *client.Client, m *manifest.Manifest)
 // Finish does the work of a committed conversion, also after an interruption. p supplies the converters of its rollups.
 func Finish(ctx context.Context, app offline.App, op *offline.Operation, p *plan.Physical) error {
 	return op.Finish(ctx, func(ctx context.Context, op *offline.Operation) (err error) {
-		c := &conversion{App: app, op: op, plan: p, resumeAt: map[client.Partition]int64{}}
+		c := &conversion{App: app, op: op, plan: p}
 		if err := op.DecodeDetail(&c.work); err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ type conversion struct {
 	op       *offline.Operation
 	plan     *plan.Physical
 	manifest *manifest.Manifest
-	// resumeAt has, for each partition that receives copies of unread records, the offset at which they begin.
+	// resumeAt has, for each partition of a repartition topic, the offset at which the copies of its unread records begin.
 	resumeAt map[client.Partition]int64
 }
 

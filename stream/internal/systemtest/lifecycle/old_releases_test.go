@@ -127,7 +127,7 @@ func (c *cluster) convertUntil(step string, t *topology.Topology) {
 func TestStandardInputTakesThePlaceOfItsTopic(t *testing.T) {
 	slow.Extra(t)
 	t.Parallel()
-	counting := func(pattern string) *topology.Topology {
+	counting := func(pattern string, options ...topology.TableOption) *topology.Topology {
 		t := topology.New()
 		var lines *topology.Stream[string, string]
 		if pattern == "" {
@@ -135,18 +135,29 @@ func TestStandardInputTakesThePlaceOfItsTopic(t *testing.T) {
 		} else {
 			lines = t.FromSource(in.Name, file.Lines(pattern))
 		}
-		lines.GroupBy("together", func(string) string { return "k" }).Reduce("joined", func(a, b string) string { return a + b }).Stream().To(out)
+		lines.GroupBy("together", func(string) string { return "k" }).Reduce("joined", func(a, b string) string { return a + b }, options...).Stream().To(out)
 		return t
 	}
-	for format, refusalOfFile := range map[int]string{1: "the stores would include them twice", 2: "now comes from topic shop-in-source"} {
+	for _, old := range []struct {
+		format        int
+		refusalOfFile string
+		isInterrupted bool
+	}{
+		{1, "the stores would include them twice", false},
+		{1, "the stores would include them twice", true},
+		{2, "now comes from topic shop-in-source", false},
+		{2, "now comes from topic shop-in-source", true},
+	} {
 		c := newCluster(t).create(1, in.Name, out.Name)
 		c.send("a")
 		c.run(counting(""))
-		c.downgrade(format, nil)
-		c.wantError(c.try(counting(filepath.Join(t.TempDir(), "lines"))), refusalOfFile)
+		c.downgrade(old.format, nil)
+		c.wantError(c.try(counting(filepath.Join(t.TempDir(), "lines"))), old.refusalOfFile)
 
 		c.send("b")
-		c.convertUntil("setting the offsets", counting(file.Stdin)) // so the next start copies the line again
+		if old.isInterrupted {
+			c.convertUntil("setting the offsets", counting(file.Stdin)) // after the line has been copied
+		}
 		p := program.New("shop", counting(file.Stdin))
 		p.Args = []string{"--bootstrap", c.broker.Addr(), "--data-dir", t.TempDir(), "--http=", "--console="}
 		p.Stdin = strings.NewReader("c\n")
@@ -154,5 +165,6 @@ func TestStandardInputTakesThePlaceOfItsTopic(t *testing.T) {
 		p.Stderr = t.Output()
 		c.must(p.Run(t.Context()))
 		c.expect(c.values(out.Name), "a ab abc")
+		c.planRefuses(counting(file.Stdin, topology.Version(2)), "has lost its oldest records")
 	}
 }
