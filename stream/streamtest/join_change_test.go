@@ -305,6 +305,20 @@ func TestARebuildPairsSomeWaitingRecordsAndLetsOthersWait(t *testing.T) {
 	expect(t, joinedSoFar(d), "a105+A95", "a106+", "a96+A95", "b106+B107")
 }
 
+// The join that starts from now lacks the payments from minute 99, so it would give the three orders no result. The rebuild
+// restores the payments in time for the two orders that are still waiting.
+func TestARebuildGivesResultsToRecordsThatWaitAfterFromNow(t *testing.T) {
+	join := paidJoin{"left", 10, 10, 0}
+	d := streamtest.New(t, join.topology())
+	sendAt(d, "A99 C99 z100 Z100")
+	mustDeploy(t, d, join.topology(topology.Version(2).FromNow()))
+	sendAt(d, "c101 a105 b105 z113 Z113")
+	expect(t, joinedSoFar(d))
+	mustDeploy(t, d, join.topology(topology.Version(3)))
+	sendAt(d, "z2000 Z2000")
+	expect(t, joinedSoFar(d), "a105+A99", "b105+")
+}
+
 func TestARebuildDoesNotReopenAJoinsWindows(t *testing.T) {
 	wide := paidJoin{"left", 0, 60, 0}
 	d := streamtest.New(t, paidJoin{"left", 0, 10, 0}.topology())

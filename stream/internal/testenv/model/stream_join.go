@@ -112,16 +112,17 @@ func (s Step) joinLag() int64 {
 	return s.Grace + waits
 }
 
-// awaitPartner sets the timer that emits a record as unmatched, if the record needs one.
+// awaitPartner sets the timer that emits a record as unmatched, if the record needs one. A record from before
+// [Step.CompleteFrom] waits too, although its timer emits nothing: if a rebuild finds its partner in the meantime, the pair is owed.
 func (n *node) awaitPartner(port int, r *joinRecord) {
 	alone := n.joinedAt(port, r.Value, "")
-	if alone == "" || r.isMatched || r.isClosed || r.Time < n.CompleteFrom {
+	if alone == "" || r.isMatched || r.isClosed {
 		return
 	}
 	closes := n.joinCloses(port, r)
 	r.alone = n.setClosing(timer{rank: [3]int64{closes, r.Time, int64(port)}, key: r.Key, fire: func() {
 		r.isClosed = true
-		if r.Time >= n.join.unmatchedFrom[port] {
+		if r.Time >= max(n.CompleteFrom, n.join.unmatchedFrom[port]) {
 			n.emit(Record{Key: r.Key, Value: alone, Time: r.Time, created: true})
 		}
 	}})
