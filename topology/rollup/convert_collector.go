@@ -1,6 +1,7 @@
 package rollup
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"math"
@@ -56,6 +57,7 @@ func (c *conversion) convertCollector(rows oldRows, partition int32) (rollupinfo
 	if err != nil {
 		return nil, err
 	}
+	o.old.place = cmp.Or(o.old.place, place{partition, c.old.Collectors}) // otherwise the task wouldn't notice a rescale
 	o.begin(times, c.config.limits())
 	labels, err := o.loadLabels(rows)
 	if err != nil {

@@ -1,6 +1,7 @@
 package rollup
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -56,6 +57,7 @@ func (c *conversion) convertMerger(rows oldRows, partition int32) (rollupinfo.Ro
 	if err := c.readMergerHead(rows, o); err != nil {
 		return nil, err
 	}
+	o.head.place = cmp.Or(o.head.place, place{partition, c.old.Mergers}) // otherwise the task wouldn't notice a rescale
 	load := o.loadSecondSnapshot
 	if c.isFirst() {
 		load = o.loadFirstSnapshot

@@ -168,6 +168,26 @@ func TestConvertedRollupContinues(t *testing.T) {
 	}
 }
 
+// A rescale copies each store to the new tasks. They must notice that, even if no task has saved the store since its conversion.
+func TestConvertedRollupCanBeRescaled(t *testing.T) {
+	slow.Extra(t)
+	want := byWindow(newEmptyRig(t, recordedPartitions, recordedConfig(0)).continueFrom(nil, -requestStep))
+	for _, format := range oldFormats {
+		run := readOldRun(t, format)
+		s := run.States[len(run.States)-2]
+		r := newEmptyRig(t, 2*recordedPartitions, recordedConfig(s.Second))
+		converted, _, err := r.convert(format, s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for store, rows := range maps.Clone(converted) {
+			store.Partition += recordedPartitions
+			converted[store] = rows
+		}
+		compareWindows(t, byWindow(slices.Concat(run.Results[:s.Emitted], r.continueFrom(converted, s.Second))), want)
+	}
+}
+
 func compareWindows(t *testing.T, got, want map[string][]oldResult) {
 	t.Helper()
 	isClose := func(a, b oldResult) bool { return a.Stale == b.Stale && math.Abs(a.Value-b.Value) < 1e-6 }

@@ -117,7 +117,9 @@ func (c *conversion) complete(saved *checkpoint.Checkpoint, topic string, topicI
 		saved.TopicID = topicID
 	}
 	saved.Task.LatestTurn = plan.Turn{Time: plan.NoTime} // the old order was another one
-	saved.Task.Marks = slices.Repeat([]int64{saved.Task.StreamTime}, min(c.Marks[topic], len(c.manifest.Operators)))
+	if !c.KeepsOffsets {                                 // 656e61fb has stored its own
+		saved.Task.Marks = slices.Repeat([]int64{saved.Task.StreamTime}, min(c.Marks[topic], len(c.manifest.Operators)))
+	}
 	mayHold := func(s manifest.Store) bool {
 		return s.Holds != prop.HoldsNothing && slices.Contains(s.Sources, topic)
 	}
