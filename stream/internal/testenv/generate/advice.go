@@ -80,15 +80,21 @@ func (e *Editor) Follow(refused Case, compared *deploy.Comparison, edits []deplo
 func (c Case) stepOfOperator(m *manifest.Manifest, name string) int {
 	at := slices.IndexFunc(m.Operators, func(o manifest.Operator) bool { return o.Name == name })
 	for id, s := range c.Program {
-		isNamed := name == stepName(id) || strings.HasPrefix(name, stepName(id)+"-")
 		writes := s.Op == model.To && at >= 0 && (strings.HasSuffix(m.Operators[at].Topic, c.Topic(id)) || strings.HasSuffix(name, c.Topic(id)))
-		if c.Has(id) && (isNamed || writes) {
+		if c.Has(id) && (isNamedBy(id, name) || writes) {
 			return id
 		}
 	}
 	return slices.IndexFunc(c.Program, func(s model.Step) bool {
 		return at >= 0 && s.How.Version > 1 && s.How.Version == m.Operators[at].Version
 	})
+}
+
+// isNamedBy reports whether a step has given an operator its name, such as "s16" or "s16-groups". A default name such as
+// "s16-groups.stream.to.t40" only begins with an upstream operator's name, and may belong to any later step.
+func isNamedBy(id int, name string) bool {
+	isDefault := strings.Contains(name, ".")
+	return !isDefault && (name == stepName(id) || strings.HasPrefix(name, stepName(id)+"-"))
 }
 
 // valueSerde returns the name of the serde for the values in an operator's store.
