@@ -104,7 +104,8 @@ func (c *conversion) replacedBy(topic string) (input string, isReplaced bool) {
 func (old *oldPosition) feedCheckpoint(input string, partition int32) (checkpoint.Checkpoint, error) {
 	was, err := old.at(client.Partition{Topic: input, Partition: partition}).checkpoint()
 	saved := checkpoint.Initial()
-	saved.Task, saved.Work = was.Task, was.Work
+	saved.Task = was.Task
+	saved.Work = was.Work
 	if was.Input.Clock != nil {
 		saved.Input.Clock = &checkpoint.Clock{Time: was.Input.Clock.Time}
 	}
