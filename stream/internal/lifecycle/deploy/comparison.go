@@ -45,13 +45,15 @@ type Comparison struct {
 
 	// inFlight holds the entries for [Comparison.NoteInFlight], by topic.
 	inFlight map[string]plan.InFlight
+	// history is the argument of [NewComparison].
+	history *History
 }
 
 // NewComparison compares a program's manifest with the deployed one, which may be nil. If history is nil, a deploy
 // that needs a rebuild is refused.
 func NewComparison(running, program *manifest.Manifest, history *History) *Comparison {
 	program = withChangelogsOf(program, running)
-	result := &Comparison{App: program.App, Class: Safe, Differences: []Difference{}, Running: running, Program: program}
+	result := &Comparison{App: program.App, Class: Safe, Differences: []Difference{}, Running: running, Program: program, history: history}
 	result.Change = NewChange(running, program)
 	result.Amend(UnreadableFeeds(program))
 	if running == nil {

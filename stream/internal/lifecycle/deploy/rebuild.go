@@ -108,6 +108,10 @@ func NeedsHistory(running, program *manifest.Manifest) bool {
 	if running.IsRecorded() && len(running.Stores) > 0 && lacks(running.InputTopics(), program.InputTopics()) {
 		return true // the app may still have offsets in the added input
 	}
+	hasHistoryOutput := slices.ContainsFunc(program.Operators, func(o manifest.Operator) bool { return o.WithHistory })
+	if hasHistoryOutput && running.IsRecorded() && Structure(running) != Structure(c.new) {
+		return true // a refusal may advise a new topic for that output, see [refusedHistories]
+	}
 	isReAdded := func(sink *manifest.Operator) bool { return running.Retired(program.PlaceOf(sink)) != nil }
 	if slices.ContainsFunc(c.new.StoreOperators(), c.lacksClosedWindows) || slices.ContainsFunc(c.new.Sinks(), isReAdded) {
 		return true

@@ -187,7 +187,42 @@ func (a *adviser) differencesAfter(edits []Edit) []Difference {
 	isTrusted := func(choice Choice) bool {
 		return !choice.Edits[0].showsInManifest() && slices.ContainsFunc(edits, choice.Edits[0].overrides)
 	}
-	return slices.DeleteFunc(compared.Differences, func(d Difference) bool { return slices.ContainsFunc(d.Choices, isTrusted) })
+	left := slices.DeleteFunc(compared.Differences, func(d Difference) bool { return slices.ContainsFunc(d.Choices, isTrusted) })
+	return append(left, refusedHistories(edited, edits, compared)...)
+}
+
+// refusedHistories returns the refusals that replacing outputs would lead to. WithHistory has no effect on an existing output,
+// but applies again once the output has a new topic, and the input may have expired since.
+//
+// The new topics don't exist yet, so this comparison doesn't ask the cluster. It reuses what compared has learned about the input.
+func refusedHistories(program *manifest.Manifest, edits []Edit, compared *Comparison) []Difference {
+	replaced := program.Where(func(o *manifest.Operator) bool {
+		return o.WithHistory && slices.ContainsFunc(edits, NewEdit(ReplaceOutput, o.Name, 0).overrides)
+	})
+	if len(replaced) == 0 {
+		return nil
+	}
+	differences := NewComparison(compared.Running, withNewTopics(program, replaced), compared.history).Differences
+	return slices.DeleteFunc(differences, func(d Difference) bool {
+		return d.Reason != NoHistory || !slices.Contains(replaced, program.Operator(d.Operator))
+	})
+}
+
+// withNewTopics returns a copy of a program in which some outputs have topics that the app has never written.
+func withNewTopics(program *manifest.Manifest, outputs []*manifest.Operator) *manifest.Manifest {
+	const suffix = " (new)" // no real topic has a space in its name
+	m := program.Clone()
+	m.Operators = slices.Clone(m.Operators)
+	for _, o := range outputs {
+		for _, sink := range m.SinksOf(program.PlaceOf(o)) {
+			sink.Topic += suffix
+		}
+		if topic := m.Output(o.Topic); topic != nil {
+			topic.Topic += suffix
+			topic.ID = ""
+		}
+	}
+	return m
 }
 
 // depthOf counts the operators that o depends on, so it grows on the way downstream.

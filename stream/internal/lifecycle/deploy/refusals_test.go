@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
 	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
 )
 
 // choicesOf describes the unconditional choices of all refusals, as in "keep: Migrate n, Migrate m".
@@ -72,6 +73,52 @@ func TestChoicesHaveAllTheirEdits(t *testing.T) {
 		if got := choicesOf(compared); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q:\n%v", name, got, c.want, compared)
 		}
+	}
+}
+
+// WithHistory has no effect on an existing output, but applies again once the output has a new topic.
+func TestReplacedOutputGivesUpItsHistoryOnlyIfItMust(t *testing.T) {
+	for name, c := range map[string]struct {
+		program func(release)
+		want    string
+	}{
+		"the input has expired": {
+			func(r release) {
+				updates := r.read("truncated").ToTable("rows").Stream()
+				if r.isNext {
+					updates = updates.Distinct("seen", time.Hour)
+				}
+				updates.To(r.output(), topology.WithHistory(), topology.Named("out"))
+			},
+			"keep: new output out, remove WithHistory out",
+		},
+		"the input is complete": {
+			func(r release) {
+				size := changed(r, time.Hour, 2*time.Hour)
+				out := topology.NewTopic("out", serde.Windowed(serde.String, size), serde.Int64)
+				counts := r.read("in").GroupByKey().Window(topology.Tumbling(size)).Count("n")
+				counts.Stream().To(out, topology.WithHistory(), topology.Named("out"))
+			},
+			"keep: new output out",
+		},
+	} {
+		compared := decisionCase{program: c.program}.compare(t, release{})
+		if got := choicesOf(compared); len(got) == 0 || got[0] != c.want {
+			t.Errorf("%s: got %q, want %q first:\n%v", name, got, c.want, compared)
+		}
+	}
+}
+
+func TestRewiredHistoryOutputNeedsHistory(t *testing.T) {
+	compared := decisionCase{program: func(r release) {
+		a, b := r.read("a").ToTable("a-rows"), r.read("b").ToTable("b-rows")
+		changed(r, a, b).Stream().To(r.output(), topology.WithHistory())
+	}}.compare(t, release{})
+	if !deploy.NeedsHistory(compared.Running, compared.Program) {
+		t.Error("without a history, the advice can't tell whether a new topic could be filled")
+	}
+	if deploy.NeedsHistory(compared.Running, compared.Running) {
+		t.Error("a restart shouldn't read the history")
 	}
 }
 
