@@ -95,7 +95,13 @@ func (o *oracle) checkOpenWindows(output int) {
 	if !o.old.has(output) {
 		return
 	}
-	direct := o.old.path(output)
+	// The pending results take the new program's path, even if a store was between the join and the output before.
+	for _, id := range where(o.new.path(output), o.isRebuilt) {
+		isOuterJoin := o.old.is(id, model.JoinStreams) && o.old.isFinal(id) && o.new.isFinal(id)
+		if isOuterJoin && o.sharesWay(id, output) {
+			o.refuse(NeedsOutput, output)
+		}
+	}
 	// A processor passes its input on, so it would lack the lost sessions too.
 	throughProcessors := reach(func(id int) []int {
 		if o.old.hasState(id) && !o.old.is(id, model.Process) {
@@ -104,10 +110,6 @@ func (o *oracle) checkOpenWindows(output int) {
 		return o.old.senders(id)
 	}, output)
 	for _, id := range where(o.new.all(o.isRebuilt), func(id int) bool { return slices.Contains(throughProcessors, id) }) {
-		isOuterJoin := o.old.is(id, model.JoinStreams) && o.old.isFinal(id) && o.new.isFinal(id)
-		if isOuterJoin && slices.Contains(direct, id) && o.sharesWay(id, output) {
-			o.refuse(NeedsOutput, output)
-		}
 		if o.old.steps[id].Windows.Kind != model.Session {
 			continue
 		}
