@@ -171,6 +171,32 @@ func TestWindowsAwaitTheResultsOfANarrowedJoin(t *testing.T) {
 	expectNewCounts(t, d.Output(joinTotals), 3)
 }
 
+// The deploy at minute 120 makes both orders overdue. By then, a row from minute 100 has outlived its ten minutes, so the lookup
+// finds only the row from minute 115.
+func TestOverdueResultsOfAJoinDoNotSetTimeBack(t *testing.T) {
+	program := func(j paidJoin) *topology.Topology {
+		top := topology.New()
+		results := j.add(top)
+		recent := results.ToTable("recent", topology.TTL(10*time.Minute))
+		results.JoinTable(recent, func(_, row string) string { return row }).To(joinResults)
+		return top
+	}
+	for name, c := range map[string]struct{ was, now paidJoin }{
+		"narrower window": {paidJoin{"left", 0, 60, 0}, paidJoin{"left", 0, 1, 0}},
+		"shorter grace":   {paidJoin{"left", 0, 1, 60}, paidJoin{"left", 0, 1, 0}},
+		"same lag":        {paidJoin{"outer", 60, 60, 0}, paidJoin{"outer", 60, 1, 0}},
+		"inner to left":   {paidJoin{"inner", 0, 60, 0}, paidJoin{"left", 0, 1, 0}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := streamtest.New(t, program(c.was))
+			sendAt(d, "a100 b115 z120 Z120")
+			mustDeploy(t, d, program(c.now))
+			sendAt(d, "z121 Z121")
+			expect(t, joinedSoFar(d), "b115+")
+		})
+	}
+}
+
 // countedJoin also counts the join's results by hour, after a repartition.
 func countedJoin(j paidJoin) *topology.Topology {
 	top := topology.New()

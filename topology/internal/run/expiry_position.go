@@ -1,9 +1,6 @@
 package run
 
 import (
-	"math"
-	"slices"
-
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/graph"
 )
@@ -50,32 +47,13 @@ func (p *ExpiryPosition) Open(first int64) {
 	if first > limit {
 		return
 	}
-	published := p.published()
+	published := p.i.published(p.node.Node)
 	until := min(max(reached, published.Time), limit)
 	if first > until {
 		return
 	}
-	p.overdue = p.i.Time.afterSources(p.i.Graph, until)
-	if published.Time == until && published.Compare(&p.overdue) > 0 {
-		p.overdue = published
-	}
+	p.overdue = p.i.overdueTurn(published, until)
 	p.reached = until
-}
-
-// published returns the latest turn that the tasks downstream of the table may have passed.
-func (p *ExpiryPosition) published() plan.Turn {
-	g := p.i.Graph
-	var sinks []int
-	for _, id := range p.i.part.Sinks {
-		if slices.Contains(g.Upstream(g.Nodes[id]), p.node.Node) {
-			sinks = append(sinks, p.i.sinks[id])
-		}
-	}
-	var sources []int
-	for _, id := range g.SourcesInTask((*graph.Node).Senders).Before(p.node.Node) {
-		sources = append(sources, p.i.sourceIndexes[id])
-	}
-	return p.i.Ctx.CommittedTurn(sources, sinks)
 }
 
 // Remove records that a row's timer has fired, and returns the stamp for the row's tombstone. Overdue rows share one turn, and
@@ -86,8 +64,7 @@ func (p *ExpiryPosition) Remove(deadline int64, key string) plan.Stamp {
 	if deadline > p.overdue.Time {
 		return e.WithKey(e.Timer(p.node.Node, deadline-1, 0), key)
 	}
-	const afterAllSteps = math.MaxInt64
-	stamp := e.WithKey(plan.Stamp{Turn: p.overdue, Origin: plan.Created}, key, afterAllSteps, deadline, int64(e.Rank(p.node.Node)))
+	stamp := e.WithKey(plan.Stamp{Turn: p.overdue, Origin: plan.Created}, key, overdueStep, deadline, int64(e.Rank(p.node.Node)))
 	stamp.Path = p.overdue.Path + stamp.Path
 	return stamp
 }

@@ -29,7 +29,7 @@ func returnsAtRandom(m memoryLife, _ int) bool { return m.oneIn(4) }
 func TestFoundEdits(t *testing.T) {
 	slow.Test(t)
 	runInMemory(t, []uint64{653, 684, 1156, 1262, 1329, 1340, 20532, 93013, 93036, 94028, 200098, 200106, 300206, 300326, 500022, 600073}, returnsAtRandom)
-	runInMemory(t, []uint64{743, 752, 20324, 20340}, returnsAtRandom)
+	runInMemory(t, []uint64{743, 752, 1436, 20324, 20340}, returnsAtRandom)
 	runInMemory(t, []uint64{3195, 6598}, returnsTwice)
 }
 

@@ -154,7 +154,7 @@ func (m *machine) deploy(d Deploy, next Program) {
 	}
 	for _, t := range m.timers {
 		if t.isClosing && changedJoins != nil { // the results of those joins have another lag now
-			t.at = max(m.now, m.nodes[t.step].closing(t.rank[0]))
+			t.at = m.nodes[t.step].closing(t.rank[0])
 		}
 	}
 

@@ -199,8 +199,8 @@ func (m *machine) fireBefore(time int64) {
 			return
 		}
 		m.cancel(next)
-		m.now = next.at
-		m.cause = Cause{At: next.at, step: next.step, rank: next.rank, key: next.key}
+		m.now = max(m.now, next.at) // a deploy can move a timer into the past
+		m.cause = Cause{At: m.now, step: next.step, rank: next.rank, key: next.key}
 		next.fire()
 	}
 }

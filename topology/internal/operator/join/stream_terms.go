@@ -17,7 +17,8 @@ import (
 //     orders before 12:50 therefore keep the window of 10 minutes.
 //
 // In the opposite direction, an order from 11:40 is still waiting, although its new window has ended. The join sets its clock
-// back to that deadline, so that the order's timer fires like any other.
+// back to that deadline, so that the order's timer fires like any other. But the operators downstream have reached 12:00, so the
+// result takes that turn.
 //
 // The clock is all that shows which unmatched records have been emitted, and it can only be read together with the terms under
 // which it has advanced. So the store records those terms, and each task converts when it finds other terms than its own.
@@ -130,6 +131,16 @@ func (j *streamJoiner[K, A, B, R]) openTerms() error {
 	j.hasNewTerms = true
 	j.cache.I.Ctx.Changed()
 	return nil
+}
+
+// overdueTurn returns the turn for the records that a narrower window or a shorter grace period has made overdue.
+func (j *streamJoiner[K, A, B, R]) overdueTurn() plan.Turn {
+	change, _ := j.cache.I.JoinChange(j.node)
+	deployedAt := max(change.At, j.former.Until)
+	if deployedAt <= 0 {
+		return plan.Turn{Time: plan.NoTime}
+	}
+	return j.cache.I.OverdueTurn(j.node, deployedAt)
 }
 
 // keepsFormerKind reports whether an unmatched record must be dropped, as an earlier kind of join would have done. See

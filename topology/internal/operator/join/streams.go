@@ -72,9 +72,11 @@ type streamJoiner[K, A, B, R any] struct {
 	pendingDrops map[int64]int
 	// former says which results the windows downstream can no longer take.
 	former plan.FormerLag
-	next   *run.Outlet[K, R]
-	out    run.Record[K, R]
-	raw    []byte
+	// overdue is the turn for the unmatched records whose deadlines a deploy has moved into the past.
+	overdue plan.Turn
+	next    *run.Outlet[K, R]
+	out     run.Record[K, R]
+	raw     []byte
 }
 
 // fullKey identifies a key whose first row in a bucket is full. start is the bucket's start, and raw is the encoded
@@ -363,7 +365,8 @@ func emitAlone[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K,
 		if r.joined {
 			continue
 		}
-		j.cache.I.Stamp = j.cache.Clock.Closing(j.deadline(w.timestamp, w.isSecond)+1, e.Raw, w.timestamp, side)
+		stamp := j.cache.Clock.Closing(j.deadline(w.timestamp, w.isSecond)+1, e.Raw, w.timestamp, side)
+		j.cache.I.Stamp = run.PostponeOverdue(stamp, j.overdue)
 		if err := emitUnmatched(j, s, key, r); err != nil {
 			return err
 		}
