@@ -67,7 +67,10 @@ func (f *Feed) postponed(e model.Event, by int64) model.Event {
 }
 
 // IsCheap reports whether the program has few enough results for a life.
-func (c Case) IsCheap() bool { return c.volume() < 3000 }
+func (c Case) IsCheap() bool {
+	const limit = 3000 // counting any further can take minutes in a sliding window
+	return model.Volume(c.Program, c.Events(), limit) < limit
+}
 
 // unit returns the generator's unit of time for the case.
 func (c Case) unit() int64 {

@@ -205,15 +205,21 @@ func (a *windowed) addToSession(key string, r Record) {
 // just after it, unless that window would be empty.
 func (a *windowed) addToSliding(key string, r Record) {
 	a.all[key] = append(a.all[key], r)
-	var starts []int64
+	var times, starts []int64
 	for _, other := range a.all[key] {
-		starts = append(starts, max(0, other.Time-a.Size), other.Time+1)
+		times = append(times, other.Time)
+	}
+	slices.Sort(times)
+	for _, time := range slices.Compact(slices.Clone(times)) {
+		starts = append(starts, max(0, time-a.Size), time+1)
 	}
 	slices.Sort(starts)
 	for _, start := range slices.Compact(starts) {
 		w := Window{start, start + a.Size}
-		inside := slices.DeleteFunc(slices.Clone(a.all[key]), func(r Record) bool { return r.Time < w.Start || r.Time > w.End })
-		if len(inside) > len(a.open[key][w]) {
+		from, _ := slices.BinarySearch(times, w.Start)
+		to, _ := slices.BinarySearch(times, w.End+1)
+		if to-from > len(a.open[key][w]) {
+			inside := slices.DeleteFunc(slices.Clone(a.all[key]), func(r Record) bool { return r.Time < w.Start || r.Time > w.End })
 			a.update(key, w, inside)
 		}
 	}
