@@ -60,7 +60,7 @@ spec:
             matchLabels: {app: leat}
       containers:
         - name: broker
-          image: YOUR-REGISTRY/leat:v0.2.0 # install.md shows how to build it
+          image: YOUR-REGISTRY/leat:v0.3.0 # install.md shows how to build it
           args:
             - broker
             - --config=/etc/leat/broker.properties
