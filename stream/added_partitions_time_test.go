@@ -39,7 +39,7 @@ func newGrowing(t *testing.T, merged bool) *growing {
 		g.other = g.topic("other", 4)
 		records = records.Merge(top.From(textTopic(g.other)))
 	}
-	seconds := records.GroupBy("all", func(v string) string { return v }).Window(topology.Tumbling(time.Second)).Count("seconds", topology.OnWindowClose())
+	seconds := records.GroupBy("all", func(v string) string { return v }).Window(topology.Tumbling(time.Second).Grace(0)).Count("seconds", topology.OnWindowClose())
 	seconds.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 		return fmt.Sprint(k.Start / 1000), fmt.Sprint(n)
 	}).To(textTopic(out))

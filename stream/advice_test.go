@@ -98,7 +98,7 @@ func (a *advised) correctEventTime(wrong func(second int64) time.Time) {
 	program := func(version int, toTime func(int64) time.Time) *topology.Plan {
 		top := topology.New()
 		in := top.From(textTopic(a.in), topology.EventTime(func(v string) time.Time { return toTime(start + int64(len(v))) }))
-		in.GroupByKey().Window(topology.Tumbling(10*time.Second)).Count("n", topology.OnWindowClose(), topology.Version(version)).
+		in.GroupByKey().Window(topology.Tumbling(10*time.Second).Grace(0)).Count("n", topology.OnWindowClose(), topology.Version(version)).
 			DropWindow().To(topology.NewTopic(a.out, serde.String, serde.Int64))
 		return build(a.t, top)
 	}
@@ -124,7 +124,7 @@ type (
 
 var remedies = map[string]func(a *advised){
 	"more grace": func(a *advised) {
-		app := a.start(a.seconds(topology.Tumbling(10*time.Second), "n"), nil)
+		app := a.start(a.seconds(topology.Tumbling(10*time.Second).Grace(0), "n"), nil)
 		a.produce(a.in, valueFrom(5, "k", ""), valueFrom(14, "k", ""), valueFrom(6, "k", ""))
 		a.counts.reach(a.results, 1, "k")
 		await.True(a.t, "the app reports the record", func() bool { return len(app.Health().Problems) > 0 })
@@ -172,7 +172,7 @@ var remedies = map[string]func(a *advised){
 	"a version for a lost index": func(a *advised) {
 		program := func(version int) *topology.Plan {
 			return planOf(a.t, func(from func(string) texts) {
-				windows := from(a.in).GroupByKey().Window(topology.Hopping(30*time.Second, 10*time.Second))
+				windows := from(a.in).GroupByKey().Window(topology.Hopping(30*time.Second, 10*time.Second).Grace(0))
 				windows.Count("n", topology.OnWindowClose(), topology.Version(version)).DropWindow().To(topology.NewTopic(a.out, serde.String, serde.Int64))
 			})
 		}

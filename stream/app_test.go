@@ -204,7 +204,7 @@ func TestWindowsCloseOnceOverRestarts(t *testing.T) {
 	in, out := c.topic("in", 1), c.topic("out", 1)
 	top := topology.New()
 	byKey := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey()
-	minutes := byKey.Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
+	minutes := byKey.Window(topology.Tumbling(time.Minute).Grace(0)).Count("minutes", topology.OnWindowClose())
 	results := topology.NewTopic(out, serde.Windowed(serde.String, time.Minute), serde.Int64)
 	minutes.To(results)
 	p, err := top.Build()

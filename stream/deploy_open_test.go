@@ -21,7 +21,7 @@ func TestDeployKeepsResultsOfOpenWindows(t *testing.T) {
 	target := &sinktest.Target[topology.WindowedKey[string], string]{}
 	program := func(withStream bool, opts ...topology.WindowOption) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
-			seconds := from(in).GroupByKey().Window(topology.Tumbling(time.Second)).Last("seconds", opts...)
+			seconds := from(in).GroupByKey().Window(topology.Tumbling(time.Second).Grace(0)).Last("seconds", opts...)
 			seconds.ToSink("rows", target)
 			if withStream {
 				seconds.DropWindow().MapValues(strings.ToUpper).To(textTopic(out))

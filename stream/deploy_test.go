@@ -157,7 +157,7 @@ func TestDeployFindsRecordsThatWaitForATime(t *testing.T) {
 		}})
 		s.Delay("delay", func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Second) })
 		s.JoinTableWithin("join", rows.ToTable("rows"), time.Second, func(a, _ string) string { return a })
-		seconds := s.GroupByKey().Window(topology.Tumbling(time.Second))
+		seconds := s.GroupByKey().Window(topology.Tumbling(time.Second).Grace(0))
 		seconds.Count("on-close", topology.OnWindowClose())
 		seconds.Count("on-update").Suppress("suppress", topology.UntilTimeLimit(time.Second))
 	})
@@ -223,7 +223,7 @@ func TestResetReadsAgainWhatFedTheState(t *testing.T) {
 		customers := from(name["customers"]).Filter(func(string) bool { return true }).Repartition("spread").ToTable("by-id")
 		orders.JoinTable(customers, func(a, _ string) string { return a }).To(textTopic(out))
 		from(name["called"]).MapValuesAsync("call", func(context.Context, *topology.Record[string, string]) (string, error) { return "", nil })
-		from(name["counted"]).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("count")
+		from(name["counted"]).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Count("count")
 		from(name["processed"]).Process(topology.Processor[string, string]{
 			Stores:  []topology.ProcessorStore{topology.NewKeyValueStore("seen", serde.String, serde.String)},
 			Process: func(*topology.ProcessorContext, *topology.Record[string, string]) error { return nil },

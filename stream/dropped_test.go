@@ -27,7 +27,7 @@ func TestReplaceOperatorWithOpenWindows(t *testing.T) {
 	type names struct{ count, aggregate, dropped string }
 	program := func(n names) *topology.Plan {
 		top := topology.New()
-		minutes := top.From(textTopic(in)).GroupByKey().Window(topology.Tumbling(time.Minute))
+		minutes := top.From(textTopic(in)).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0))
 		format := func(k topology.WindowedKey[string], count int64) (string, string) {
 			return "", fmt.Sprintf("minute %d: %d", k.StartTime().Unix()/60, count)
 		}

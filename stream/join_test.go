@@ -90,7 +90,7 @@ func TestStreamJoinOutlivesItsProcess(t *testing.T) {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
 	top := topology.New()
-	joined := top.From(text(shown)).LeftJoin("join", top.From(text(clicked)), topology.Within(time.Minute),
+	joined := top.From(text(shown)).LeftJoin("join", top.From(text(clicked)), topology.Within(time.Minute).Grace(0),
 		func(page, click string, found bool) string { return fmt.Sprint(page, click, found) })
 	joined.To(text(out))
 	p, err := top.Build()
@@ -161,7 +161,7 @@ func TestWaitingRecordsOutliveOtherKindsAndRescales(t *testing.T) {
 		}
 		top := topology.New()
 		placed, paid := top.From(text(orders)), top.From(text(payments))
-		within := topology.Within(time.Minute)
+		within := topology.Within(time.Minute).Grace(0)
 		if isLeft {
 			placed.LeftJoin("join", paid, within, func(a, b string, _ bool) string { return a + b }).To(text(out))
 		} else {
@@ -297,7 +297,7 @@ func TestStreamJoinOfAHotKey(t *testing.T) {
 		return topology.NewTopic(name, serde.String, serde.String)
 	}
 	top := topology.New()
-	joined := top.From(text(shown)).Join("join", top.From(text(clicked)), topology.Within(10*time.Minute),
+	joined := top.From(text(shown)).Join("join", top.From(text(clicked)), topology.Within(10*time.Minute).Grace(0),
 		func(shown, click string) string { return shown[:6] + click })
 	joined.To(text(out))
 	p, err := top.Build()

@@ -32,7 +32,7 @@ func TestClockWaitsForBacklogAfterRestart(t *testing.T) {
 			}
 			return "all", r.Value, nil
 		}, topology.OnError(topology.Retry(100, 100*time.Millisecond))).Repartition("all").GroupByKey()
-	days := grouped.Window(topology.Days(time.UTC)).Count("days", topology.OnWindowClose(), topology.WallClock(time.Millisecond))
+	days := grouped.Window(topology.Days(time.UTC).Grace(0)).Count("days", topology.OnWindowClose(), topology.WallClock(time.Millisecond))
 	days.To(topology.NewTopic(daily, serde.Calendar(serde.String), serde.Int64))
 	grouped.Count("total", topology.TTL(time.Second), topology.WallClock(0)).To(topology.NewTopic(totals, serde.String, serde.Int64))
 	p, err := top.Build()

@@ -25,7 +25,7 @@ func TestQueriesOfSlices(t *testing.T) {
 	top := topology.New()
 	byKey := top.From(topology.NewTopic(in, serde.String, serde.String)).GroupByKey()
 	var sliced, whole []*topology.WindowedTable[string, int64]
-	for i, w := range []topology.Windows{topology.Hopping(25*time.Second, 2*time.Second), topology.Sliding(20 * time.Second).Grace(5 * time.Second)} {
+	for i, w := range []topology.Windows{topology.Hopping(25*time.Second, 2*time.Second).Grace(0), topology.Sliding(20 * time.Second).Grace(5 * time.Second)} {
 		opts := []topology.WindowOption{topology.OnWindowClose(), topology.Retention(time.Hour)}
 		sliced = append(sliced, byKey.Window(w).Count(fmt.Sprint("sliced-", i), opts...))
 		whole = append(whole, byKey.Window(w).Aggregate(fmt.Sprint("whole-", i), func(n int64, _ string) int64 { return n + 1 }, opts...))

@@ -56,7 +56,7 @@ func TestStatusWithoutConfiguration(t *testing.T) {
 		return r.Value, nil
 	}, topology.CallTimeout(time.Hour))
 	last := func(_, v string) string { return v } // a count would get partial aggregates, and have no hot key
-	s.GroupBy("by", strings.ToUpper).Window(topology.Tumbling(time.Second)).Reduce("n", last, topology.AnyOrder())
+	s.GroupBy("by", strings.ToUpper).Window(topology.Tumbling(time.Second).Grace(0)).Reduce("n", last, topology.AnyOrder())
 	built := must(top.Build())(t)
 	for range 2 {
 		defer c.start(built, nil).stoppedWithoutDrain() // the call never returns

@@ -67,7 +67,7 @@ func (r *rebuilding) summing(windows topology.Windows, weight int64, version top
 	})
 }
 
-var hourly = topology.Tumbling(time.Hour)
+var hourly = topology.Tumbling(time.Hour).Grace(0)
 
 func TestCountBecomesAggregateInAnOpenWindow(t *testing.T) {
 	slow.Extra(t)
@@ -90,9 +90,9 @@ func TestNewWindowsContinueAfterTheLastClosedOne(t *testing.T) {
 		windows topology.Windows
 		want    string
 	}{
-		"shorter": {topology.Tumbling(30 * time.Minute), "01:00=30 01:30=30"},
-		"longer":  {topology.Tumbling(2 * time.Hour), "00:00=120"},
-		"sliced":  {topology.Hopping(time.Hour, 30*time.Minute), "00:30=60 01:00=60"},
+		"shorter": {topology.Tumbling(30 * time.Minute).Grace(0), "01:00=30 01:30=30"},
+		"longer":  {topology.Tumbling(2 * time.Hour).Grace(0), "00:00=120"},
+		"sliced":  {topology.Hopping(time.Hour, 30*time.Minute).Grace(0), "00:30=60 01:00=60"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRebuilding(t)
@@ -134,7 +134,7 @@ func TestOuterJoinIsWidened(t *testing.T) {
 	payments := r.topic("payments", 2)
 	joining := func(within time.Duration) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
-			from(r.in).LeftJoin("paid", from(payments), topology.Within(within), func(_, _ string, paid bool) string { return fmt.Sprint(paid) }).
+			from(r.in).LeftJoin("paid", from(payments), topology.Within(within).Grace(0), func(_, _ string, paid bool) string { return fmt.Sprint(paid) }).
 				To(textTopic(r.events))
 		})
 	}
@@ -167,7 +167,7 @@ func TestRebuildOutlastsTheChangeOfAJoin(t *testing.T) {
 	orders, payments := r.topic("orders", 1), r.topic("payments", 1)
 	joining := func(within time.Duration, version int) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
-			from(orders).Join("paid", from(payments), topology.Within(within), func(_, _ string) string { return strconv.Itoa(version) }).
+			from(orders).Join("paid", from(payments), topology.Within(within).Grace(0), func(_, _ string) string { return strconv.Itoa(version) }).
 				GroupByKey().Reduce("all", concatenate, topology.Version(version)).To(textTopic(r.rows))
 		})
 	}
@@ -200,7 +200,7 @@ func TestWindowedTableKeepsTheWindowsThatItsStoreHasExpired(t *testing.T) {
 	program := func(size time.Duration, version int, skipped string) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
 			from(r.in).Filter(func(v string) bool { return v != skipped }, topology.Version(version)).
-				GroupByKey().Window(topology.Tumbling(size)).Reduce("all", concatenate).
+				GroupByKey().Window(topology.Tumbling(size).Grace(0)).Reduce("all", concatenate).
 				To(topology.NewTopic(r.rows, serde.Windowed(serde.String, size), serde.String))
 		})
 	}
@@ -218,7 +218,7 @@ func TestRollbackOfLongerWindowsRepeatsNoResult(t *testing.T) {
 	r := newRebuilding(t)
 	program := func(size time.Duration) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
-			from(r.in).GroupBy("all", everything).Window(topology.Tumbling(size)).Reduce("letters", concatenate, topology.OnWindowClose()).
+			from(r.in).GroupBy("all", everything).Window(topology.Tumbling(size).Grace(0)).Reduce("letters", concatenate, topology.OnWindowClose()).
 				Stream().Map(func(_ topology.WindowedKey[string], letters string) (string, string) { return "k", letters }).
 				To(textTopic(r.events))
 		})
@@ -240,7 +240,7 @@ func TestResizedFinalWindowsNeedKeysWithAnEnd(t *testing.T) {
 	r := newRebuilding(t)
 	program := func(size time.Duration, topic string, keys topology.Serde[topology.WindowedKey[string]]) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
-			from(r.in).GroupByKey().Window(topology.Tumbling(size)).Reduce("all", concatenate, topology.OnWindowClose()).
+			from(r.in).GroupByKey().Window(topology.Tumbling(size).Grace(0)).Reduce("all", concatenate, topology.OnWindowClose()).
 				To(topology.NewTopic(topic, keys, serde.String))
 		})
 	}
@@ -286,7 +286,7 @@ func TestRollingRebuildOfFinalWindows(t *testing.T) {
 	r := newRebuilding(t)
 	program := func(version int) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
-			counts := from(r.in).GroupBy("all", everything).Window(topology.Tumbling(2*time.Minute)).
+			counts := from(r.in).GroupBy("all", everything).Window(topology.Tumbling(2*time.Minute).Grace(0)).
 				Count("counts", topology.OnWindowClose(), topology.Version(version))
 			starts := counts.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 				return "all", fmt.Sprint(k.StartTime().Unix(), ":", n, " ")
@@ -616,7 +616,7 @@ func TestOpenSessionsAreNotLost(t *testing.T) {
 	program := func(skipped string, filterVersion, ownVersion int, output string) *topology.Plan {
 		return planOf(t, func(from func(string) texts) {
 			sessions := from(r.in).Filter(func(v string) bool { return v != skipped }, topology.Version(filterVersion)).GroupBy("all", everything).
-				Window(topology.Session(time.Minute)).Count("sessions", topology.OnWindowClose(), topology.Version(ownVersion))
+				Window(topology.Session(time.Minute).Grace(0)).Count("sessions", topology.OnWindowClose(), topology.Version(ownVersion))
 			byStart(sessions).To(textTopic(output), topology.WithHistory())
 		})
 	}

@@ -103,7 +103,7 @@ func TestWindowsWithUnreadableRecordsKeepTheirResults(t *testing.T) {
 	r := newRebuilding(t)
 	hourly := func(format string, version int) *topology.Plan {
 		top := topology.New()
-		r.reading(top, format).GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours", topology.Version(version))
+		r.reading(top, format).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours", topology.Version(version))
 		return must(top.Build())(t)
 	}
 	const hour = 3600
@@ -174,7 +174,7 @@ func TestRebuildBehindADistinctLeavesTheTotalAlone(t *testing.T) {
 				in = in.Distinct("seen", 30*time.Minute, distinct)
 			}
 			in.GroupByKey().Count("total").MapValues(func(n int64) string { return fmt.Sprint(n) }).To(textTopic(r.rows))
-			in.GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours", hours)
+			in.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours", hours)
 		})
 	}
 	for hour := range int64(10) {

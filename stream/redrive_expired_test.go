@@ -35,18 +35,18 @@ func TestRedriveOfExpiredRecords(t *testing.T) {
 		// partly is set if the second record also misses a window.
 		partly, slow bool
 	}{
-		"tumbling": {add: count(topology.Tumbling(ten), topology.OnWindowClose())},
-		"hopping":  {add: count(topology.Hopping(ten, time.Second)), partly: true},
-		"slices":   {add: count(topology.Hopping(ten, time.Second), topology.OnWindowClose()), partly: true},
-		"sliding":  {add: count(topology.Sliding(ten)), partly: true},
-		"sessions": {add: count(topology.Session(ten))},
+		"tumbling": {add: count(topology.Tumbling(ten).Grace(0), topology.OnWindowClose())},
+		"hopping":  {add: count(topology.Hopping(ten, time.Second).Grace(0)), partly: true},
+		"slices":   {add: count(topology.Hopping(ten, time.Second).Grace(0), topology.OnWindowClose()), partly: true},
+		"sliding":  {add: count(topology.Sliding(ten).Grace(0)), partly: true},
+		"sessions": {add: count(topology.Session(ten).Grace(0))},
 		"behind a repartition": {add: func(checked, _ texts) {
-			checked.GroupBy("by-letter", same).Window(topology.Tumbling(ten)).Count("old", topology.OnWindowClose())
+			checked.GroupBy("by-letter", same).Window(topology.Tumbling(ten).Grace(0)).Count("old", topology.OnWindowClose())
 		}},
 		"closed on the way": {slow: true, add: func(checked, _ texts) {
-			checked.GroupBy("by-letter", same).Window(topology.Tumbling(ten)).Count("old", topology.OnWindowClose())
+			checked.GroupBy("by-letter", same).Window(topology.Tumbling(ten).Grace(0)).Count("old", topology.OnWindowClose())
 		}},
-		"join":            {add: func(checked, all texts) { checked.Join("old", all, topology.Within(ten), pair) }},
+		"join":            {add: func(checked, all texts) { checked.Join("old", all, topology.Within(ten).Grace(0), pair) }},
 		"versioned table": {add: func(checked, _ texts) { checked.ToVersionedTable("old", ten) }},
 		"lookup": {add: func(checked, all texts) {
 			checked.JoinTable(all.ToVersionedTable("rows", ten), pair, topology.Named("old")).GroupByKey().Count("joined")

@@ -39,7 +39,7 @@ func TestWindowsCloseWhenSnapshotsAreSlow(t *testing.T) {
 	top := topology.New()
 	top.From(topology.NewTopic(in, serde.String, serde.String)).
 		GroupBy("by-value", func(v string) string { return v }).
-		Window(topology.Tumbling(time.Second)).Count("counts", topology.OnWindowClose()).
+		Window(topology.Tumbling(time.Second).Grace(0)).Count("counts", topology.OnWindowClose()).
 		DropWindow().To(topology.NewTopic(out, serde.String, serde.Int64))
 	var overloaded atomic.Bool
 	app := c.start(build(t, top), func(cfg *stream.Config) {

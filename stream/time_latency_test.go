@@ -77,7 +77,7 @@ func TestLatencyOfAJoinWithQuietPartitions(t *testing.T) {
 func TestLatencyOfAWindowWithQuietPartitions(t *testing.T) {
 	slow.FullSizeTest(t)
 	c, send, out := quietApp(t, 64, func(in *textStream, _ func() *textStream) *textStream {
-		counts := in.GroupByKey().Window(topology.Tumbling(time.Second)).Count("counts", topology.OnWindowClose())
+		counts := in.GroupByKey().Window(topology.Tumbling(time.Second).Grace(0)).Count("counts", topology.OnWindowClose())
 		return counts.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) { return k.Key, fmt.Sprint(n) })
 	})
 	begin := time.Now()

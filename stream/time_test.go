@@ -38,7 +38,7 @@ func TestReplayEqualsTheBatch(t *testing.T) {
 	}
 	priced := byProduct("orders", orders).JoinTable(byProduct("prices", prices).ToTable("table"),
 		func(order, price string) string { return fmt.Sprint(order == price) })
-	minutes := priced.GroupBy("by-result", func(v string) string { return v }).Window(topology.Tumbling(time.Minute))
+	minutes := priced.GroupBy("by-result", func(v string) string { return v }).Window(topology.Tumbling(time.Minute).Grace(0))
 	minutes.Count("minutes", topology.OnWindowClose()).Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 		return fmt.Sprint(k.Key, " ", k.Start), fmt.Sprint(n)
 	}).To(out)
@@ -179,7 +179,7 @@ func TestTimeCrossesApps(t *testing.T) {
 	}
 
 	second := start("-count", func(top *topology.Topology) {
-		minutes := top.From(byShop).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowClose())
+		minutes := top.From(byShop).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Count("n", topology.OnWindowClose())
 		minutes.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) { return k.Key, fmt.Sprint(n) }).To(counts)
 	})
 	windows := 0

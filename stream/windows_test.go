@@ -24,10 +24,10 @@ func TestWindowsOutliveTheirProcess(t *testing.T) {
 	slid := c.topic("slid", 2)
 	top := topology.New()
 	byUser := top.From(topology.NewTopic(visits, serde.String, serde.String)).GroupByKey()
-	sessions := byUser.Window(topology.Session(30 * time.Second))
+	sessions := byUser.Window(topology.Session(30 * time.Second).Grace(0))
 	sessions.Count("sessions").To(topology.NewTopic(updates, serde.Session(serde.String), serde.Int64))
 	sessions.Count("final", topology.OnWindowClose()).To(topology.NewTopic(out, serde.Session(serde.String), serde.Int64))
-	sliding := byUser.Window(topology.Sliding(30*time.Second)).Count("sliding", topology.OnWindowClose())
+	sliding := byUser.Window(topology.Sliding(30*time.Second).Grace(0)).Count("sliding", topology.OnWindowClose())
 	sliding.To(topology.NewTopic(slid, serde.Windowed(serde.String, 30*time.Second), serde.Int64))
 	p, err := top.Build()
 	if err != nil {

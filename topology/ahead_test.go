@@ -22,7 +22,7 @@ func millis(v string) time.Time {
 
 func aheadTopology(opts ...topology.SourceOption) *topology.Topology {
 	top := topology.New()
-	windows := top.From(in, opts...).GroupByKey().Window(topology.Tumbling(10 * ms))
+	windows := top.From(in, opts...).GroupByKey().Window(topology.Tumbling(10 * ms).Grace(0))
 	windows.Count("n", topology.OnWindowClose()).To(topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.Int64))
 	return top
 }

@@ -200,11 +200,11 @@ func BenchmarkSessionAggregate(b *testing.B) {
 			})
 		})
 	}
-	run("grow", sessions(topology.Session(time.Second)), func(round int) int { return 100 * round })
+	run("grow", sessions(topology.Session(time.Second).Grace(0)), func(round int) int { return 100 * round })
 	run("merge", sessions(topology.Session(10*ms).Grace(10*time.Second)), func(round int) int {
 		return 100*(round/3) + []int{0, 20, 10}[round%3]
 	})
-	run("close", sessions(topology.Session(10*ms), topology.OnWindowClose()), func(round int) int {
+	run("close", sessions(topology.Session(10*ms).Grace(0), topology.OnWindowClose()), func(round int) int {
 		return 100*(round/4) + round%4
 	})
 }
@@ -213,7 +213,7 @@ func BenchmarkSessionAggregate(b *testing.B) {
 // dozen windows and opens two.
 func BenchmarkSlidingCount(b *testing.B) {
 	top := topology.New()
-	table := top.From(in).GroupByKey().Window(topology.Sliding(500 * ms)).Count("s")
+	table := top.From(in).GroupByKey().Window(topology.Sliding(500 * ms).Grace(0)).Count("s")
 	table.To(topology.NewTopic("out", serde.Windowed(serde.String, 500*ms), serde.Int64))
 	benchmarkOverTime(b, top, 10_000, func(i int) plan.Record {
 		return rec(fmt.Sprintf("user-%06d", i%1000), "GET /index.html", int64(500+i/1000*100))
@@ -225,7 +225,7 @@ func BenchmarkStreamStreamJoin(b *testing.B) {
 	top := topology.New()
 	s := top.From(in)
 	odd := s.Filter(func(v string) bool { return v[0] == '1' })
-	joined := s.Join("pairs", odd, topology.Within(5*ms), func(a, _ string) string { return a })
+	joined := s.Join("pairs", odd, topology.Within(5*ms).Grace(0), func(a, _ string) string { return a })
 	joined.To(out)
 	at := int64(0)
 	benchmarkOverTime(b, top, 1000, func(i int) plan.Record {

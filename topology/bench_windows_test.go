@@ -19,7 +19,7 @@ func aggregateTopology[A any](f func(A, string) A) *topology.Topology {
 // The first case of each group is the one to compare the others with. Sketches get 100 different values for each key.
 // With "ttl-expiring", each record finds its row expired.
 func BenchmarkWindowsAndExpiry(b *testing.B) {
-	day := topology.Tumbling(24 * time.Hour)
+	day := topology.Tumbling(24 * time.Hour).Grace(0)
 	onClose := topology.OnWindowClose()
 	for _, c := range []struct {
 		name string
@@ -32,7 +32,7 @@ func BenchmarkWindowsAndExpiry(b *testing.B) {
 		{"count/ttl-expiring", 1000, countTopology(topology.TTL(ms))},
 		{"windows/tumbling", 1000, countsIn(day, onClose)},
 		{"windows/idle", 1000, countsIn(day, topology.OnWindowClose(), topology.WallClock(time.Minute))},
-		{"windows/days", 1000, countsIn(topology.Days(time.UTC), onClose)},
+		{"windows/days", 1000, countsIn(topology.Days(time.UTC).Grace(0), onClose)},
 		{"aggregate/sum", 100, aggregateTopology(func(sum int, v string) int { return sum + int(v[0]) })},
 		{"aggregate/quantiles", 100, aggregateTopology(func(q sketch.Quantiles, v string) sketch.Quantiles { q.Add(float64(v[0])); return q })},
 		{"aggregate/distinct", 100, aggregateTopology(func(d sketch.Distinct, v string) sketch.Distinct { d.Add(v); return d })},

@@ -63,7 +63,7 @@ var lenders = map[string]func(p *basketProgram) baskets{
 	"updates": func(p *basketProgram) baskets { return p.items.GroupByKey().Aggregate(p.name(), p.add).Stream() },
 	"lookups": func(p *basketProgram) baskets { return p.lookUp(p.items.GroupByKey().Aggregate(p.name(), p.add)) },
 	"windows": func(p *basketProgram) baskets {
-		return p.items.GroupByKey().Window(topology.Tumbling(time.Minute)).Aggregate(p.name(), p.add).DropWindow()
+		return p.items.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Aggregate(p.name(), p.add).DropWindow()
 	},
 	"processor": func(p *basketProgram) baskets {
 		store := topology.NewKeyValueStore(p.name(), serde.String, serde.JSON[*basket]())
@@ -118,10 +118,10 @@ var basketSteps = map[string]func(p *basketProgram, s baskets) baskets{
 		return s.MapValuesAsync(p.name(), func(_ context.Context, r *topology.Record[string, *basket]) (*basket, error) { return r.Value, nil })
 	},
 	"Join": func(p *basketProgram, s baskets) baskets {
-		return p.ticks.Join(p.name(), s, topology.Within(2*time.Second), basketAfter)
+		return p.ticks.Join(p.name(), s, topology.Within(2*time.Second).Grace(0), basketAfter)
 	},
 	"LeftJoin": func(p *basketProgram, s baskets) baskets {
-		return s.LeftJoin(p.name(), p.ticks, topology.Within(time.Second), func(b *basket, _ string, _ bool) *basket { return b })
+		return s.LeftJoin(p.name(), p.ticks, topology.Within(time.Second).Grace(0), func(b *basket, _ string, _ bool) *basket { return b })
 	},
 	"JoinTableWithin": func(p *basketProgram, s baskets) baskets {
 		matched, unmatched := s.JoinTableWithin(p.name(), p.ticks.ToTable(p.name()), 3*time.Second, func(b *basket, _ string) *basket { return b })
@@ -175,8 +175,8 @@ func (p *basketProgram) step(random *rand.Rand, s baskets) (_ baskets, descripti
 		return p.lookUp(table(p, s)), name + " looked up"
 	}
 	kind, windows := oneOf(random, map[string]topology.Windows{
-		"tumbling": topology.Tumbling(6 * time.Second), "hopping": topology.Hopping(6*time.Second, 2*time.Second),
-		"session": topology.Session(2 * time.Second), "sliding": topology.Sliding(3 * time.Second),
+		"tumbling": topology.Tumbling(6 * time.Second).Grace(0), "hopping": topology.Hopping(6*time.Second, 2*time.Second).Grace(0),
+		"session": topology.Session(2 * time.Second).Grace(0), "sliding": topology.Sliding(3 * time.Second).Grace(0),
 	})
 	var group *topology.Grouped[string, *basket]
 	if random.IntN(2) == 0 {

@@ -29,14 +29,14 @@ func clocks() map[string]func(*topology.Topology) {
 		}
 	}
 	return map[string]func(*topology.Topology){
-		"tumbling":         windows(topology.Tumbling(10 * ms)),
-		"hopping":          windows(topology.Hopping(10*ms, 5*ms)),
-		"sliding":          windows(topology.Sliding(10 * ms)),
-		"session":          windows(topology.Session(10 * ms)),
-		"tumbling closing": windows(topology.Tumbling(10*ms), topology.OnWindowClose()),
-		"hopping closing":  windows(topology.Hopping(10*ms, 5*ms), topology.OnWindowClose()),
-		"sliding closing":  windows(topology.Sliding(10*ms), topology.OnWindowClose()),
-		"session closing":  windows(topology.Session(10*ms), topology.OnWindowClose()),
+		"tumbling":         windows(topology.Tumbling(10 * ms).Grace(0)),
+		"hopping":          windows(topology.Hopping(10*ms, 5*ms).Grace(0)),
+		"sliding":          windows(topology.Sliding(10 * ms).Grace(0)),
+		"session":          windows(topology.Session(10 * ms).Grace(0)),
+		"tumbling closing": windows(topology.Tumbling(10*ms).Grace(0), topology.OnWindowClose()),
+		"hopping closing":  windows(topology.Hopping(10*ms, 5*ms).Grace(0), topology.OnWindowClose()),
+		"sliding closing":  windows(topology.Sliding(10*ms).Grace(0), topology.OnWindowClose()),
+		"session closing":  windows(topology.Session(10*ms).Grace(0), topology.OnWindowClose()),
 		"versioned table": func(top *topology.Topology) {
 			good(top, in).ToVersionedTable("n", 10*ms).To(out)
 		},
@@ -46,7 +46,7 @@ func clocks() map[string]func(*topology.Topology) {
 		},
 		"join": func(top *topology.Topology) {
 			a, b := good(top, in), good(top, strings2("other"))
-			joined := a.OuterJoin("n", b, topology.Within(10*ms), func(a string, _ bool, b string, _ bool) string { return a + "+" + b })
+			joined := a.OuterJoin("n", b, topology.Within(10*ms).Grace(0), func(a string, _ bool, b string, _ bool) string { return a + "+" + b })
 			joined.To(out)
 		},
 	}
@@ -87,7 +87,7 @@ func TestMovesTime(t *testing.T) {
 
 // The user gets one warning when a record from the future makes all others late.
 func TestEventTimeAheadOfTheClock(t *testing.T) {
-	d := newDriver(t, windowTopology(topology.Tumbling(10*ms), 10*ms))
+	d := newDriver(t, windowTopology(topology.Tumbling(10*ms).Grace(0), 10*ms))
 	d.wallTime = 1000
 	for range 3 {
 		d.send("in", rec("a", "", 1000))

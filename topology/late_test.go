@@ -13,7 +13,7 @@ import (
 // all of its windows are closed.
 func TestLate(t *testing.T) {
 	for _, windows := range []topology.Windows{
-		topology.Tumbling(10 * ms), topology.Hopping(10*ms, 5*ms), topology.Session(9 * ms).Grace(7 * ms), topology.Sliding(9 * ms).Grace(10 * ms),
+		topology.Tumbling(10 * ms).Grace(0), topology.Hopping(10*ms, 5*ms).Grace(0), topology.Session(9 * ms).Grace(7 * ms), topology.Sliding(9 * ms).Grace(10 * ms),
 	} {
 		for _, options := range [][]topology.WindowOption{nil, {topology.OnWindowClose()}} {
 			top := topology.New()
@@ -35,7 +35,7 @@ func TestLate(t *testing.T) {
 // Late records can be counted with windows that have more grace.
 func TestLateIsAggregatedAgain(t *testing.T) {
 	top := topology.New()
-	group := top.From(in).GroupBy("by-value", func(v string) string { return v }).Window(topology.Tumbling(10 * ms))
+	group := top.From(in).GroupBy("by-value", func(v string) string { return v }).Window(topology.Tumbling(10 * ms).Grace(0))
 	group.Count("n")
 	late := group.Late()
 	again := late.GroupByKey().Window(topology.Tumbling(10 * ms).Grace(51 * ms)).Count("again")

@@ -106,9 +106,9 @@ func TestReadyAggregatesEqualAnOrderedReduce(t *testing.T) {
 		topology.Windows
 		keys topology.Serde[topology.WindowedKey[string]]
 	}{
-		{topology.Tumbling(5 * ms), serde.Windowed(serde.String, 5*ms)}, {topology.Hopping(6*ms, 2*ms), serde.Windowed(serde.String, 6*ms)},
-		{topology.Days(time.UTC), serde.Calendar(serde.String)}, {topology.Session(1 * ms), serde.Session(serde.String)},
-		{topology.Sliding(3 * ms), serde.Windowed(serde.String, 3*ms)},
+		{topology.Tumbling(5 * ms).Grace(0), serde.Windowed(serde.String, 5*ms)}, {topology.Hopping(6*ms, 2*ms).Grace(0), serde.Windowed(serde.String, 6*ms)},
+		{topology.Days(time.UTC).Grace(0), serde.Calendar(serde.String)}, {topology.Session(1 * ms).Grace(0), serde.Session(serde.String)},
+		{topology.Sliding(3 * ms).Grace(0), serde.Windowed(serde.String, 3*ms)},
 	}
 	slow.Checks(t, 10, 100)
 	rapid.Check(t, func(rt *rapid.T) {

@@ -87,7 +87,7 @@ func TestDeployOfRepeatIn(t *testing.T) {
 	// Each record adds weight, which is also the minutes' version.
 	program := func(weight int, addHours func(*table) *table) *topology.Topology {
 		top := topology.New()
-		minutes := top.From(in).GroupBy("by-page", topology.Identity).Window(topology.Tumbling(time.Minute)).
+		minutes := top.From(in).GroupBy("by-page", topology.Identity).Window(topology.Tumbling(time.Minute).Grace(0)).
 			Sum("minutes", func(string) int64 { return int64(weight) }, topology.OnWindowClose(), topology.Version(weight))
 		minutes.To(levelTopic("minutes"))
 		if addHours != nil {

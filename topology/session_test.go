@@ -113,7 +113,7 @@ func TestSessionsOnClose(t *testing.T) {
 
 // Sessions that open and close between two commits are never written to the store.
 func TestClosedSessionsAreNotWritten(t *testing.T) {
-	d := newDriver(t, sessionTopology(topology.Session(10*ms), topology.OnWindowClose()))
+	d := newDriver(t, sessionTopology(topology.Session(10*ms).Grace(0), topology.OnWindowClose()))
 	d.send("in", rec("a", "", 1), rec("a", "", 21), rec("a", "", 41))
 	d.commit()
 	d.expect("out: a[1,1]=#1 @1", "out: a[21,21]=#1 @21")
@@ -124,7 +124,7 @@ func TestClosedSessionsAreNotWritten(t *testing.T) {
 
 // The retention keeps the rows of closed sessions, which do not change any more.
 func TestSessionRetention(t *testing.T) {
-	d := newDriver(t, sessionTopology(topology.Session(10*ms), topology.Retention(160*ms)))
+	d := newDriver(t, sessionTopology(topology.Session(10*ms).Grace(0), topology.Retention(160*ms)))
 	d.send("in", rec("a", "", 100), rec("b", "", 200))
 	d.commit()
 	d.restart()
@@ -143,7 +143,7 @@ func TestSessionRetention(t *testing.T) {
 }
 
 func TestSessionsOfNull(t *testing.T) {
-	d := newDriver(t, sessionTopology(topology.Session(10*ms)))
+	d := newDriver(t, sessionTopology(topology.Session(10*ms).Grace(0)))
 	d.send("in", plan.Record{Value: []byte("v"), Timestamp: 1}, gone("k", 2))
 	d.commit()
 	d.expect("dropped by in.group-by-key: null-key", "dropped by in.group-by-key: null-value")
@@ -355,7 +355,7 @@ func mustEqualSorted(t *testing.T, what string, got, want []string) {
 func TestSessionsBehindAnAggregation(t *testing.T) {
 	top := topology.New()
 	updates := top.From(in).GroupByKey().Count("n").Stream()
-	table := updates.GroupByKey().Window(topology.Session(10*ms)).Count("sessions", topology.OnWindowClose())
+	table := updates.GroupByKey().Window(topology.Session(10*ms).Grace(0)).Count("sessions", topology.OnWindowClose())
 	table.To(topology.NewTopic("out", readable, serde.Int64))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "", 3), rec("b", "", 500))

@@ -50,7 +50,7 @@ func TestCostDoesNotGrowWithWindows(t *testing.T) {
 			records = append(records, inputs[input](i))
 		}
 		for _, size := range []time.Duration{10 * ms, 500 * ms} {
-			for _, w := range []topology.Windows{topology.Hopping(size, ms), topology.Hopping(size+ms, 2*ms), topology.Sliding(size).Grace(10 * ms)} {
+			for _, w := range []topology.Windows{topology.Hopping(size, ms).Grace(0), topology.Hopping(size+ms, 2*ms).Grace(0), topology.Sliding(size).Grace(10 * ms)} {
 				c := costsOf(t, w, records)
 				t.Logf("%s, %v: %+v", input, w, c)
 				if c.adds != count+1 || c.merges > 6*count || c.writes > 16*count || c.bytes > 600*count {
@@ -122,7 +122,7 @@ func TestSlicesAgainstWholeWindows(t *testing.T) {
 }
 
 func TestSlicesThatCannotBeMerged(t *testing.T) {
-	w := topology.Hopping(30*ms, 10*ms)
+	w := topology.Hopping(30*ms, 10*ms).Grace(0)
 	input := []plan.Record{rec("k", "x", 100), rec("k", "y", 110), rec("k", "z", 120)}
 	d := newDriver(t, letters(w, true, topology.OnError(topology.Skip())))
 	d.send("in", input...)
@@ -144,7 +144,7 @@ func TestSlicesThatCannotBeMerged(t *testing.T) {
 
 func TestOneOfTheStoresOfSlicesIsDeleted(t *testing.T) {
 	for _, deleted := range []string{"s", "s-index"} {
-		d := newDriver(t, letters(topology.Hopping(30*ms, 10*ms), true))
+		d := newDriver(t, letters(topology.Hopping(30*ms, 10*ms).Grace(0), true))
 		d.send("in", rec("k", "a", 100), rec("k", "b", 110))
 		d.commit()
 		d.expect("out: k[80,110]=a @100")

@@ -107,7 +107,7 @@ func TestSlidingOnClose(t *testing.T) {
 }
 
 func TestSlidingOfNull(t *testing.T) {
-	d := newDriver(t, texts(topology.Sliding(10*ms)))
+	d := newDriver(t, texts(topology.Sliding(10*ms).Grace(0)))
 	d.send("in", plan.Record{Value: []byte("v"), Timestamp: 1}, gone("k", 2))
 	d.commit()
 	d.expect("dropped by in.group-by-key: null-key", "dropped by in.group-by-key: null-value")

@@ -69,7 +69,7 @@ func TestStreamStreamJoins(t *testing.T) {
 }
 
 func TestStreamStreamJoinOfNulls(t *testing.T) {
-	d := newDriver(t, streamsTopology(topology.Within(10*ms)))
+	d := newDriver(t, streamsTopology(topology.Within(10*ms).Grace(0)))
 	d.send("left", plan.Record{Value: []byte("a"), Timestamp: 5})
 	d.expect("left-join: null=a- @5", "outer: null=a- @5", "dropped by i: null-key")
 	d.send("right", plan.Record{Value: []byte("b"), Timestamp: 5})
@@ -80,7 +80,7 @@ func TestStreamStreamJoinOfNulls(t *testing.T) {
 
 // The window can be on one side only, and need not include the time of the record itself.
 func TestStreamStreamJoinWindows(t *testing.T) {
-	d := newDriver(t, streamsTopology(topology.Within(0).Before(-2*ms).After(5*ms)))
+	d := newDriver(t, streamsTopology(topology.Within(0).Before(-2*ms).After(5*ms).Grace(0)))
 	d.send("left", rec("k", "a", 10))
 	d.send("right", rec("k", "B", 11), rec("k", "C", 12), rec("k", "D", 15), rec("k", "E", 16))
 	d.commit()
@@ -99,7 +99,7 @@ func TestStreamStreamJoinWindows(t *testing.T) {
 func TestStreamStreamSelfJoin(t *testing.T) {
 	top := topology.New()
 	a := top.From(left)
-	a.Join("self", a, topology.Within(10*ms), func(a, b string) string { return a + b }).To(right)
+	a.Join("self", a, topology.Within(10*ms).Grace(0), func(a, b string) string { return a + b }).To(right)
 	d := newDriver(t, top)
 	d.send("left", rec("k", "a", 1), rec("k", "b", 2))
 	d.expect("right: k=aa @1", "right: k=ba @2", "right: k=ab @2", "right: k=bb @2")
@@ -120,7 +120,7 @@ func TestStreamStreamJoinCachesOnlyRowsInUse(t *testing.T) {
 	values := &countingSerde{Serde: serde.String}
 	top := topology.New()
 	top.From(topology.NewTopic[string, string]("left", serde.String, values)).
-		Join("pairs", top.From(right), topology.Within(time.Hour), func(a, b string) string { return a[:1] + b }).
+		Join("pairs", top.From(right), topology.Within(time.Hour).Grace(0), func(a, b string) string { return a[:1] + b }).
 		To(topology.NewTopic("out", serde.String, serde.String))
 	d := newDriver(t, top)
 
@@ -160,7 +160,7 @@ func TestLeftJoinKeepsItsCacheLimitWhenTheWatermarkJumps(t *testing.T) {
 	var d *driver
 	var largest int64
 	top := topology.New()
-	top.From(left).LeftJoin("pairs", top.From(right), topology.Within(time.Second), func(_, _ string, _ bool) string {
+	top.From(left).LeftJoin("pairs", top.From(right), topology.Within(time.Second).Grace(0), func(_, _ string, _ bool) string {
 		d.tasks[0].processor.Caches(func(f plan.CacheFigures) { largest = max(largest, f.Bytes) })
 		return "alone"
 	}).To(topology.NewTopic("out", serde.String, serde.String))
@@ -199,7 +199,7 @@ func (d *driver) loseIndexes() {
 // newOuterJoinDriver runs an outer join in which the first stream waits for 2 seconds, and the second for 1.
 func newOuterJoinDriver(t *testing.T) *driver {
 	top := topology.New()
-	top.From(left).OuterJoin("pairs", top.From(right), topology.Within(time.Second).After(2*time.Second),
+	top.From(left).OuterJoin("pairs", top.From(right), topology.Within(time.Second).After(2*time.Second).Grace(0),
 		func(a string, _ bool, b string, _ bool) string { return (a + b)[:1] }).
 		To(topology.NewTopic("out", serde.String, serde.String))
 	return newDriver(t, top)

@@ -136,7 +136,7 @@ func TestSuppressWithSmallCache(t *testing.T) {
 // suppressed.
 func TestSuppressComputedTables(t *testing.T) {
 	top := topology.New()
-	table := top.From(in).GroupByKey().Window(topology.Tumbling(10 * ms)).Count("n").Filter(func(n int64) bool { return n > 1 })
+	table := top.From(in).GroupByKey().Window(topology.Tumbling(10 * ms).Grace(0)).Count("n").Filter(func(n int64) bool { return n > 1 })
 	doubled := table.MapValues(func(n int64) int64 { return 2 * n })
 	final := doubled.Suppress("final", topology.UntilTimeLimit(10*ms)).
 		MapRows(func(k topology.WindowedKey[string], n int64) (int64, bool) { return n, k.Key != "hidden" })

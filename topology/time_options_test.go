@@ -18,7 +18,7 @@ func countsIn(w topology.Windows, opts ...topology.WindowOption) *topology.Topol
 }
 
 func TestIdleTimeBeginsAgain(t *testing.T) {
-	d := newDriver(t, windowTopology(topology.Tumbling(10*ms), 10*ms, topology.OnWindowClose(), topology.WallClock(100*ms)))
+	d := newDriver(t, windowTopology(topology.Tumbling(10*ms).Grace(0), 10*ms, topology.OnWindowClose(), topology.WallClock(100*ms)))
 	at := func(now int64, want ...string) {
 		t.Helper()
 		d.wallTime = now

@@ -53,7 +53,7 @@ func benchmarkWaiting(b *testing.B, name string, declare func(s *textStream) *te
 func BenchmarkOperatorsDistinct(b *testing.B) {
 	for name, within := range map[string]time.Duration{"unique": time.Second, "duplicates": 10 * time.Second} {
 		benchmarkWaiting(b, name+"/windowed-Reduce", func(s *textStream) *textStream {
-			first := s.GroupByKey().Window(topology.Tumbling(within)).Reduce("op", keepFirst, topology.OnWindowClose())
+			first := s.GroupByKey().Window(topology.Tumbling(within).Grace(0)).Reduce("op", keepFirst, topology.OnWindowClose())
 			return first.Stream().Map(func(k topology.WindowedKey[string], v string) (string, string) { return k.Key, v })
 		})
 		benchmarkWaiting(b, name+"/Distinct", func(s *textStream) *textStream { return s.Distinct("op", within) })
@@ -90,7 +90,7 @@ func BenchmarkOperatorsProcessPair(b *testing.B) {
 func BenchmarkOperatorsAsync(b *testing.B) {
 	benchmarkWaiting(b, "LeftJoinStreams", func(s *textStream) *textStream {
 		none := s.Filter(func(string) bool { return false })
-		return s.LeftJoin("op", none, topology.Within(200*ms), func(a, _ string, _ bool) string { return a })
+		return s.LeftJoin("op", none, topology.Within(200*ms).Grace(0), func(a, _ string, _ bool) string { return a })
 	})
 	benchmarkWaiting(b, "MapValues", func(s *textStream) *textStream { return s.MapValues(func(v string) string { return v }) })
 	benchmarkWaiting(b, "MapValuesAsync", func(s *textStream) *textStream { return s.MapValuesAsync("op", echoCall) })

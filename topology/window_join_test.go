@@ -29,7 +29,7 @@ func ExampleWindowedTable_LeftJoin() {
 
 	d := streamtest.New(new(testing.T), t)
 	noon := time.Date(2026, time.March, 2, 12, 0, 0, 0, time.UTC)
-	for i, status := range []int64{200, 503, 200, 200, 200, 200, 200, 200, 200} {
+	for i, status := range []int64{200, 503, 200, 200, 200, 200, 200, 200, 200, 200} {
 		d.Input(statuses).Send("/cart", status, noon.Add(time.Duration(i)*15*time.Second))
 	}
 	for _, r := range d.Output(errorRates).Read() {
@@ -50,9 +50,9 @@ func TestJoinOfIdleWindows(t *testing.T) {
 		second  []topology.WindowOption
 		want    []int64
 	}{
-		"tumbling":      {topology.Tumbling(time.Minute), []topology.WindowOption{topology.OnWindowClose(), topology.WallClock(time.Minute)}, []int64{2}},
-		"hopping":       {topology.Hopping(3*time.Minute, time.Minute), []topology.WindowOption{topology.OnWindowClose(), topology.WallClock(time.Minute)}, []int64{2, 2, 2}},
-		"only one side": {topology.Tumbling(time.Minute), []topology.WindowOption{topology.OnWindowClose()}, nil},
+		"tumbling":      {topology.Tumbling(time.Minute).Grace(0), []topology.WindowOption{topology.OnWindowClose(), topology.WallClock(time.Minute)}, []int64{2}},
+		"hopping":       {topology.Hopping(3*time.Minute, time.Minute).Grace(0), []topology.WindowOption{topology.OnWindowClose(), topology.WallClock(time.Minute)}, []int64{2, 2, 2}},
+		"only one side": {topology.Tumbling(time.Minute).Grace(0), []topology.WindowOption{topology.OnWindowClose()}, nil},
 	} {
 		top := topology.New()
 		first := top.From(in).GroupByKey().Window(c.windows).Count("first", topology.OnWindowClose(), topology.WallClock(time.Second))
@@ -79,7 +79,7 @@ func TestJoinOfIdleWindowsWaitsForTheLongerGrace(t *testing.T) {
 	other := topology.NewTopic("other", serde.String, serde.String)
 	sums := topology.NewTopic("sums", serde.Windowed(serde.String, time.Minute), serde.Int64)
 	noon := time.Date(2026, time.March, 2, 12, 0, 0, 0, time.UTC)
-	minutes := topology.Tumbling(time.Minute)
+	minutes := topology.Tumbling(time.Minute).Grace(0)
 	idle := []topology.WindowOption{topology.OnWindowClose(), topology.WallClock(30 * time.Second)}
 	top := topology.New()
 	first := top.From(in).GroupByKey().Window(minutes).Count("first", idle...)

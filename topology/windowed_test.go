@@ -60,7 +60,7 @@ func TestTumblingOnClose(t *testing.T) {
 
 // A window that opens and closes between two commits is never written to the store.
 func TestClosedWindowsAreNotWritten(t *testing.T) {
-	d := newDriver(t, windowTopology(topology.Tumbling(10*ms), 10*ms, topology.OnWindowClose()))
+	d := newDriver(t, windowTopology(topology.Tumbling(10*ms).Grace(0), 10*ms, topology.OnWindowClose()))
 	d.send("in", rec("a", "", 1), rec("a", "", 11), rec("a", "", 21))
 	d.commit()
 	d.expect("out: a#0=#1 @1", "out: a#10=#1 @11")
@@ -97,7 +97,7 @@ func TestOnCloseOverRestart(t *testing.T) {
 }
 
 func TestHopping(t *testing.T) {
-	d := newDriver(t, windowTopology(topology.Hopping(10*ms, 4*ms), 10*ms))
+	d := newDriver(t, windowTopology(topology.Hopping(10*ms, 4*ms).Grace(0), 10*ms))
 	d.send("in", rec("a", "", 3), rec("a", "", 9), rec("a", "", 10))
 	d.commit()
 	d.expect("out: a#0=#2 @9", "out: a#4=#2 @10", "out: a#8=#2 @10")
@@ -278,7 +278,7 @@ func TestOnCloseAgainstModel(t *testing.T) {
 func TestWindowsBehindAnAggregation(t *testing.T) {
 	top := topology.New()
 	updates := top.From(in).GroupByKey().Count("n").Stream()
-	table := updates.GroupByKey().Window(topology.Tumbling(10*ms)).Count("updates", topology.OnWindowClose())
+	table := updates.GroupByKey().Window(topology.Tumbling(10*ms).Grace(0)).Count("updates", topology.OnWindowClose())
 	table.To(topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.Int64))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "", 3), rec("b", "", 500))
@@ -289,7 +289,7 @@ func TestWindowsBehindAnAggregation(t *testing.T) {
 // A windowed aggregate that becomes nil is removed.
 func TestWindowedRemoval(t *testing.T) {
 	top := topology.New()
-	table := top.From(in).GroupByKey().Window(topology.Tumbling(10*ms)).Aggregate("sums", (*sum).add)
+	table := top.From(in).GroupByKey().Window(topology.Tumbling(10*ms).Grace(0)).Aggregate("sums", (*sum).add)
 	table.To(topology.NewTopic("out", serde.Windowed(serde.String, 10*ms), serde.JSON[*sum]()))
 	d := newDriver(t, top)
 	d.send("in", rec("a", "x", 1))

@@ -30,8 +30,8 @@ func BenchmarkLongWindows(b *testing.B) {
 		// minutes is the length of the input without a Merger.
 		minutes int
 	}{
-		{topology.Hopping(10*time.Second, time.Second), 120}, {topology.Hopping(time.Hour, time.Second), 2},
-		{topology.Sliding(time.Second), 120}, {topology.Sliding(10 * time.Minute), 20},
+		{topology.Hopping(10*time.Second, time.Second).Grace(0), 120}, {topology.Hopping(time.Hour, time.Second).Grace(0), 2},
+		{topology.Sliding(time.Second).Grace(0), 120}, {topology.Sliding(10 * time.Minute).Grace(0), 20},
 	} {
 		for _, merger := range []bool{false, true} {
 			b.Run(fmt.Sprintf("%v/merger=%v", c.windows, merger), func(b *testing.B) {

@@ -96,12 +96,12 @@ func timers(t *topology.Topology) *textStream {
 const burst = 1_000_000
 
 var cases = []replay{
-	{"large-windows", windows(byNumber, topology.Tumbling(day)), skewed, 20 * day, oneEach},
-	{"many-windows", windows(byNumber, topology.Tumbling(time.Millisecond)), skewed, 20 * day, oneEach},
-	{"sessions", windows(byNumber, topology.Session(100*time.Millisecond)), skewed, 20 * day, oneEach},
-	{"sliding", windows(fewKeys, topology.Sliding(10*time.Millisecond)), skewed, 20 * day, oneEach},
+	{"large-windows", windows(byNumber, topology.Tumbling(day).Grace(0)), skewed, 20 * day, oneEach},
+	{"many-windows", windows(byNumber, topology.Tumbling(time.Millisecond).Grace(0)), skewed, 20 * day, oneEach},
+	{"sessions", windows(byNumber, topology.Session(100*time.Millisecond).Grace(0)), skewed, 20 * day, oneEach},
+	{"sliding", windows(fewKeys, topology.Sliding(10*time.Millisecond).Grace(0)), skewed, 20 * day, oneEach},
 	{"suppress", func(t *topology.Topology) *textStream {
-		updates := byNumber(t).GroupByKey().Window(topology.Tumbling(day)).Count("counts")
+		updates := byNumber(t).GroupByKey().Window(topology.Tumbling(day).Grace(0)).Count("counts")
 		return asText(updates.Suppress("final", topology.UntilTimeLimit(day)))
 	}, skewed, 20 * day, oneEach},
 	{"sorter", func(t *topology.Topology) *textStream { return byNumber(t).InOrder() }, skewed, 20 * day, oneEach},

@@ -33,15 +33,15 @@ func manyKeys(t *topology.Topology) *textStream {
 }
 
 func join(t *topology.Topology) *textStream {
-	return t.From(input).Join("join", t.From(rows), topology.Within(time.Minute), latest)
+	return t.From(input).Join("join", t.From(rows), topology.Within(time.Minute).Grace(0), latest)
 }
 
 // fourStores writes to two tables, to windows and to sessions.
 func fourStores(t *topology.Topology) *textStream {
 	in := t.From(input)
 	in.GroupByKey().Count("counts")
-	in.GroupByKey().Window(topology.Tumbling(time.Second)).Count("windows")
-	in.GroupByKey().Window(topology.Session(time.Second)).Count("sessions")
+	in.GroupByKey().Window(topology.Tumbling(time.Second).Grace(0)).Count("windows")
+	in.GroupByKey().Window(topology.Session(time.Second).Grace(0)).Count("sessions")
 	return in.GroupByKey().Reduce("latest", latest).Stream()
 }
 

@@ -39,7 +39,7 @@ func localSellers(t *topology.Topology) {
 	locals := t.From(persons).Filter(func(p Person) bool { return p.State == "OR" || p.State == "ID" || p.State == "CA" }).
 		MapValues(func(p Person) Result { return Result{Person: p.ID, Name: p.Name, City: p.City, State: p.State} })
 	t.From(auctions).Filter(func(a Auction) bool { return a.Category == firstCategory }).Map(bySeller).Repartition("by-seller").
-		Join("sales", locals, topology.Within(windowSize), func(auction int64, seller Result) Result {
+		Join("sales", locals, topology.Within(windowSize).Grace(0), func(auction int64, seller Result) Result {
 			seller.Auction = auction
 			return seller
 		}).To(results)
@@ -49,7 +49,7 @@ func localSellers(t *topology.Topology) {
 func hotAuctions(t *topology.Topology) {
 	// Count alone would skip decoding the bids, which would be unfair to Flink.
 	counts := t.From(bids).MapValues(func(b Bid) int64 { return b.Auction }).GroupByKey().
-		Window(topology.Hopping(windowSize, windowAdvance)).Count("counts", topology.OnWindowClose())
+		Window(topology.Hopping(windowSize, windowAdvance).Grace(0)).Count("counts", topology.OnWindowClose())
 	// To find each window's maximum, its counts must land in the same tumbling window. Each count is timestamped with its
 	// last bid, so change that to the window's end.
 	atEnd := topology.NewOutput("at-end", serde.Int64, serde.JSON[Result]())
@@ -105,7 +105,7 @@ func newSellers(t *topology.Topology) {
 	sell := func(r Result, _ int64) Result { return Result{Name: r.Name, Amount: r.Amount + 1} }
 	sales := t.From(auctions).Map(bySeller).Repartition("by-seller").GroupByKey()
 	t.From(persons).GroupByKey().Cogroup(register).Cogroup(sales, sell).
-		AggregateIn("sellers", topology.Tumbling(windowSize), topology.OnWindowClose()).
+		AggregateIn("sellers", topology.Tumbling(windowSize).Grace(0), topology.OnWindowClose()).
 		Stream().Filter(func(r Result) bool { return r.Name != "" && r.Amount > 0 }).
 		Map(func(w window, r Result) (int64, Result) {
 			return w.Key, Result{Start: w.Start, Person: w.Key, Name: r.Name, Amount: r.Amount}
@@ -115,7 +115,7 @@ func newSellers(t *topology.Topology) {
 // bidderSessions counts the bids in each bidder's sessions.
 func bidderSessions(t *topology.Topology) {
 	t.From(bids).MapValues(func(b Bid) int64 { return b.Bidder }).GroupBy("by-bidder", func(bidder int64) int64 { return bidder }).
-		Window(topology.Session(windowSize)).Count("sessions", topology.OnWindowClose()).
+		Window(topology.Session(windowSize).Grace(0)).Count("sessions", topology.OnWindowClose()).
 		Stream().Map(func(w window, count int64) (int64, Result) {
 		return w.Key, Result{Start: w.Start, End: w.End, Person: w.Key, Amount: count}
 	}).To(results)

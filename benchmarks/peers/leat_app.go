@@ -107,7 +107,7 @@ func leatTopology(job string, number int) *topology.Topology {
 	if job == hoppingJob {
 		size := time.Duration(number) * time.Second
 		count := func(n int64, _ string) int64 { hoppingAdds.Add(1); return n + 1 }
-		t.From(texts("events")).GroupByKey().Window(topology.Hopping(size, time.Second)).
+		t.From(texts("events")).GroupByKey().Window(topology.Hopping(size, time.Second).Grace(0)).
 			Aggregate("counts", count, topology.Merger(add), topology.OnWindowClose()).
 			To(topology.NewTopic("out", serde.Windowed(serde.String, size), serde.Int64))
 		return t
@@ -126,13 +126,13 @@ func leatTopology(job string, number int) *topology.Topology {
 	}
 	if job+limitedVariant == profilesJob+joinVariant {
 		payments := t.From(topology.NewTopic("payments", serde.String, serde.Bytes))
-		t.From(topology.NewTopic("events", serde.String, serde.Bytes)).Join("paid", payments, topology.Within(largeJoinWindow), sameProfile).
+		t.From(topology.NewTopic("events", serde.String, serde.Bytes)).Join("paid", payments, topology.Within(largeJoinWindow).Grace(0), sameProfile).
 			To(topology.NewTopic("out", serde.String, serde.Bytes))
 		return t
 	}
 	if job+limitedVariant == profilesJob+leftJoinVariant {
 		payments := t.From(topology.NewTopic("payments", serde.String, serde.Bytes))
-		t.From(topology.NewTopic("events", serde.String, serde.Bytes)).LeftJoin("paid", payments, topology.Within(largeJoinWindow), sameOrOnlyProfile).
+		t.From(topology.NewTopic("events", serde.String, serde.Bytes)).LeftJoin("paid", payments, topology.Within(largeJoinWindow).Grace(0), sameOrOnlyProfile).
 			To(topology.NewTopic("out", serde.String, serde.Bytes))
 		return t
 	}
@@ -161,7 +161,7 @@ func leatTopology(job string, number int) *topology.Topology {
 		events.Join("paid", t.From(eventsIn("payments")), topology.Within(time.Minute).Grace(time.Minute),
 			func(e, payment event) summary { return summary{e.ID, e.Page, payment.Amount} }).To(summaries)
 	case sessionsJob:
-		events.MapValues(amount).GroupByKey().Window(topology.Session(sessionGap)).Reduce("sessions", add).
+		events.MapValues(amount).GroupByKey().Window(topology.Session(sessionGap).Grace(0)).Reduce("sessions", add).
 			To(topology.NewTopic("out", serde.Session(serde.String), serde.Int64))
 	case totalsJob:
 		events.MapValues(amount).GroupByKey().Reduce("totals", add).To(topology.NewTopic("out", serde.String, serde.Int64))

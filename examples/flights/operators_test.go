@@ -35,10 +35,10 @@ func furtherOperators(flights *topology.Stream[string, Flight]) {
 			return strings.Join([]string{name, k.Key, iso(k.Start), iso(k.End)}, " "), counts
 		}).To(windowResults)
 	}
-	days := topology.Days(time.UTC)
+	days := topology.Days(time.UTC).Grace(0)
 	writeWindows("share", count("all", flights, days).LeftJoin("shares", count("united", flights.Filter(carrier("UA")), days.Grace(time.Hour)),
 		func(all, united int64, _ bool) string { return fmt.Sprint(all, united) }))
-	halfDays := topology.Hopping(12*time.Hour, 6*time.Hour)
+	halfDays := topology.Hopping(12*time.Hour, 6*time.Hour).Grace(0)
 	writeWindows("rivals", count("delta", flights.Filter(carrier("DL")), halfDays).OuterJoin("rivals", count("american", flights.Filter(carrier("AA")), halfDays),
 		func(delta int64, _ bool, american int64, _ bool) string { return fmt.Sprint(delta, american) }))
 

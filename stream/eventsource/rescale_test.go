@@ -388,7 +388,7 @@ func TestWindowsAndReplaysCoverEventsFromBeforeARescale(t *testing.T) {
 
 	top := topology.New()
 	counts := topology.NewTopic("counts", serde.Windowed(serde.String, 2*time.Hour), serde.Int64)
-	top.From(entity.Events()).GroupByKey().Window(topology.Tumbling(2*time.Hour)).Count("payments", topology.OnWindowClose()).To(counts)
+	top.From(entity.Events()).GroupByKey().Window(topology.Tumbling(2*time.Hour).Grace(0)).Count("payments", topology.OnWindowClose()).To(counts)
 	c.config.AppID = "report"
 	_, err = c.runTopology(top, "--until-end", "--create-topics")
 	c.must(err)

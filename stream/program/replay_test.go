@@ -320,7 +320,7 @@ func TestReplayAfterRetention(t *testing.T) {
 		t := topology.New()
 		in := t.From(text("in"))
 		in.To(text("out"))
-		in.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minute").To(windows("minutes"))
+		in.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Count("minute").To(windows("minutes"))
 		return t
 	}
 	c.write("in", true, "10 a x", "20 a x", "30 a x", "70 a x", "80 a x")
@@ -377,7 +377,7 @@ func TestReplayDoesNotWaitForTheClock(t *testing.T) {
 	c := newRecorded(t)
 	c.write("in", true, "10 a x", "20 b x", "70 a x", "200 b x")
 	top := topology.New()
-	top.From(text("in")).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minute", topology.OnWindowClose(), topology.WallClock(time.Millisecond)).
+	top.From(text("in")).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Count("minute", topology.OnWindowClose(), topology.WallClock(time.Millisecond)).
 		DropWindow().Repartition("again").InOrder().To(numbers("out"))
 	out, log, err := c.run(t.Context(), top, "--replay", "..")
 	c.must(err)
@@ -413,7 +413,7 @@ func TestReplayPrintsAndHasNoEffects(t *testing.T) {
 		calls.Add(1)
 		return strings.ToUpper(r.Value), nil
 	}).ToSink("database", target)
-	in.GroupBy("again", func(string) string { return "all" }).Window(topology.Tumbling(time.Minute)).Count("minute", topology.OnWindowClose()).To(windows("minutes"))
+	in.GroupBy("again", func(string) string { return "all" }).Window(topology.Tumbling(time.Minute).Grace(0)).Count("minute", topology.OnWindowClose()).To(windows("minutes"))
 
 	out, log, err := c.run(t.Context(), top, "--replay", "start..end")
 	want := "database\ta at 2001-09-09T01:00:10Z\tX\ndatabase\ta at 2001-09-09T01:00:30Z\tFLAKY\ndatabase\ta at 2001-09-09T01:01:10Z\tX\n" +

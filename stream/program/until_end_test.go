@@ -41,8 +41,8 @@ func TestUntilEndPassesQuietPartitions(t *testing.T) {
 	target := new(sinktest.Target[string, string])
 	unpaidPerMinute := func() *topology.Topology {
 		top := topology.New()
-		unpaid := top.From(text("orders")).LeftJoin("paid", top.From(text("payments")), topology.Within(time.Second), func(order, _ string, _ bool) string { return order })
-		counts := unpaid.GroupBy("by-shop", strings.ToUpper).Window(topology.Tumbling(time.Minute)).Count("unpaid", topology.OnWindowClose())
+		unpaid := top.From(text("orders")).LeftJoin("paid", top.From(text("payments")), topology.Within(time.Second).Grace(0), func(order, _ string, _ bool) string { return order })
+		counts := unpaid.GroupBy("by-shop", strings.ToUpper).Window(topology.Tumbling(time.Minute).Grace(0)).Count("unpaid", topology.OnWindowClose())
 		lines := counts.MapRows(func(k topology.WindowedKey[string], n int64) (string, bool) {
 			return fmt.Sprint(k.Window.StartTime().Minute(), ":", n), true
 		}).DropWindow()

@@ -30,7 +30,7 @@ func TestOpenWindowsAtTheEndOfInput(t *testing.T) {
 			return time.Unix(int64(hour)*3600, 0)
 		}))
 		all := hours.GroupBy("all", func(string) string { return "all" })
-		counts := all.Window(topology.Tumbling(time.Hour)).Count("n", topology.OnWindowClose())
+		counts := all.Window(topology.Tumbling(time.Hour).Grace(0)).Count("n", topology.OnWindowClose())
 		name := func(unit string, length int64) func(topology.WindowedKey[string], int64) (string, int64) {
 			return func(k topology.WindowedKey[string], n int64) (string, int64) {
 				return unit + strconv.FormatInt(k.Start/length, 10), n

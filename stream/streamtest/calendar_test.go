@@ -62,9 +62,9 @@ func TestCalendarWindowsAgainstBatch(t *testing.T) {
 	}
 	const grace = 5 * time.Hour
 	for windows, begins := range map[topology.Windows]func(time.Time) bool{
-		topology.Days(berlin):               func(time.Time) bool { return true },
-		topology.Weeks(berlin, time.Monday): func(day time.Time) bool { return day.Weekday() == time.Monday },
-		topology.Months(berlin):             func(day time.Time) bool { return day.Day() == 1 },
+		topology.Days(berlin).Grace(0):               func(time.Time) bool { return true },
+		topology.Weeks(berlin, time.Monday).Grace(0): func(day time.Time) bool { return day.Weekday() == time.Monday },
+		topology.Months(berlin).Grace(0):             func(day time.Time) bool { return day.Day() == 1 },
 	} {
 		bound := func(from time.Time, step time.Duration) int64 {
 			for from.Hour() != 0 || !begins(from) {

@@ -94,7 +94,7 @@ func TestFailedRebuildLeavesThePreviousVersionRunning(t *testing.T) {
 func TestDeployContinuesAfterTheLastClosedWindow(t *testing.T) {
 	counting := func(size time.Duration) *topology.Topology {
 		top := topology.New()
-		counts := top.From(pageViews).GroupByKey().Window(topology.Tumbling(size)).Count("views-by-time", topology.OnWindowClose())
+		counts := top.From(pageViews).GroupByKey().Window(topology.Tumbling(size).Grace(0)).Count("views-by-time", topology.OnWindowClose())
 		counts.Stream().SelectKey(func(int64) string { return "all" }).To(pageCounts)
 		return top
 	}

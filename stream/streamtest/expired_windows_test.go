@@ -23,7 +23,7 @@ func countsOnClose(w topology.Windows) *topology.Topology {
 // Windows get no tombstones, so the changelog still has those that expired in the last commit.
 func TestExpiredWindowsStayAwayAfterARestore(t *testing.T) {
 	for _, next := range []int{110, 1000} { // the first moment at which the window has expired, and a later one
-		s := newScenario(t, countsOnClose(topology.Tumbling(10*time.Second)))
+		s := newScenario(t, countsOnClose(topology.Tumbling(10*time.Second).Grace(0)))
 		s.events.Send("a", "1", atSecond(105))
 		s.events.Send("b", "2", atSecond(next))
 		s.Restart()
@@ -31,7 +31,7 @@ func TestExpiredWindowsStayAwayAfterARestore(t *testing.T) {
 			t.Errorf("at second %d the store has %v, want only the window of b", next, all)
 		}
 	}
-	s := newScenario(t, countsOnClose(topology.Session(10*time.Second)))
+	s := newScenario(t, countsOnClose(topology.Session(10*time.Second).Grace(0)))
 	s.events.Send("a", "1", atSecond(105))
 	s.events.Send("b", "2", atSecond(1000))
 	s.Restart()

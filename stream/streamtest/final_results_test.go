@@ -20,8 +20,8 @@ func TestFinalResultsHaveNoTombstones(t *testing.T) {
 		}
 	}
 	for _, windows := range []topology.Windows{
-		topology.Tumbling(time.Minute), topology.Hopping(time.Minute, 10*time.Second), topology.Days(time.UTC),
-		topology.Session(time.Minute), topology.Sliding(time.Minute),
+		topology.Tumbling(time.Minute).Grace(0), topology.Hopping(time.Minute, 10*time.Second).Grace(0), topology.Days(time.UTC).Grace(0),
+		topology.Session(time.Minute).Grace(0), topology.Sliding(time.Minute).Grace(0),
 	} {
 		t.Run(windows.String(), func(t *testing.T) {
 			results := 0

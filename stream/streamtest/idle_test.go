@@ -18,7 +18,7 @@ func TestIdleWindowsAgainstBatch(t *testing.T) {
 	slow.Extra(t)
 	const s = time.Second
 	for _, w := range []topology.Windows{
-		topology.Tumbling(20 * s), topology.Hopping(20*s, 5*s), topology.Session(8 * s), topology.Sliding(8 * s), topology.Days(time.UTC),
+		topology.Tumbling(20 * s).Grace(0), topology.Hopping(20*s, 5*s).Grace(0), topology.Session(8 * s).Grace(0), topology.Sliding(8 * s).Grace(0), topology.Days(time.UTC).Grace(0),
 	} {
 		w = w.Grace(2 * s)
 		trials(t, w.String(), countWindows(w, topology.OnWindowClose(), topology.WallClock(5*s)), func(t *testing.T, r trial) {
@@ -51,7 +51,7 @@ func TestIdleWindowsAgainstBatch(t *testing.T) {
 func TestWaitingRecordsAreNotIdleness(t *testing.T) {
 	top := topology.New()
 	words := top.From(lines).GroupBy("words", func(line string) string { return line })
-	words.Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowClose(), topology.WallClock(time.Second)).To(windowCounts)
+	words.Window(topology.Tumbling(time.Minute).Grace(0)).Count("n", topology.OnWindowClose(), topology.WallClock(time.Second)).To(windowCounts)
 	d := streamtest.New(t, top, streamtest.Partitions(3), streamtest.StartAt(epoch), streamtest.ManualCommit())
 	in := d.Input(lines)
 	in.Send("a", "word", at(1))
@@ -68,7 +68,7 @@ func TestWaitingRecordsAreNotIdleness(t *testing.T) {
 
 func TestPoliciesCoverResultsOfTheClock(t *testing.T) {
 	top := topology.New(topology.OnError(topology.Retry(2, time.Second).Then(topology.DeadLetter("failed"))))
-	minutes := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute))
+	minutes := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0))
 	attempts := 0
 	minutes.Count("n", topology.OnWindowClose(), topology.WallClock(time.Second)).Stream().MapValuesRecord(func(*topology.Record[topology.WindowedKey[string], int64]) (int64, error) {
 		attempts++

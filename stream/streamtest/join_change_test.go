@@ -159,7 +159,7 @@ func TestWindowsAwaitTheResultsOfANarrowedJoin(t *testing.T) {
 	program := func(after time.Duration) *topology.Topology {
 		top := topology.New()
 		paidJoin{"left", 0, after, 0}.add(top).GroupBy("all", func(string) string { return "all" }).
-			Window(topology.Tumbling(time.Hour)).Count("hours", topology.OnWindowClose()).DropWindow().To(joinTotals)
+			Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours", topology.OnWindowClose()).DropWindow().To(joinTotals)
 		return top
 	}
 	d := streamtest.New(t, program(600), streamtest.Partitions(2))
@@ -204,7 +204,7 @@ func countedJoin(j paidJoin) *topology.Topology {
 	results.To(joinResults)
 	results.Filter(func(r string) bool { return !strings.Contains(strings.ToLower(r), "z") }).
 		SelectKey(func(string) string { return "all" }).Repartition("all").GroupByKey().
-		Window(topology.Tumbling(time.Hour)).Count("hours", topology.OnWindowClose()).DropWindow().To(joinTotals)
+		Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours", topology.OnWindowClose()).DropWindow().To(joinTotals)
 	return top
 }
 
@@ -265,7 +265,7 @@ func orderStatus[O any](after time.Duration, opts ...topology.Option) *topology.
 	}
 	top := topology.New()
 	results := top.From(topology.NewTopic("orders", serde.String, serde.JSON[O]())).
-		LeftJoin("paid", top.From(joinPayments), topology.Within(after*time.Minute), func(o O, _ string, isPaid bool) status { return status{o, isPaid} })
+		LeftJoin("paid", top.From(joinPayments), topology.Within(after*time.Minute).Grace(0), func(o O, _ string, isPaid bool) status { return status{o, isPaid} })
 	results.To(topology.NewTopic("status", serde.String, serde.JSON[status](), topology.Compacted()), opts...)
 	results.Repartition("again").To(topology.NewTopic("results", serde.String, serde.JSON[status]()))
 	return top
@@ -299,7 +299,7 @@ func TestARenamedJoinThatWouldStartEmptyNeedsFormerly(t *testing.T) {
 	later := func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Minute) }
 	program := func(name string, opts ...topology.StoreOption) *topology.Topology {
 		top := topology.New()
-		pairs := top.From(joinOrders).Join(name, top.From(joinPayments), topology.Within(time.Hour), func(a, b string) string { return a + "+" + b }, opts...)
+		pairs := top.From(joinOrders).Join(name, top.From(joinPayments), topology.Within(time.Hour).Grace(0), func(a, b string) string { return a + "+" + b }, opts...)
 		pairs.To(joinResults)
 		pairs.Delay("later", later).GroupByKey().Count("total").To(joinTotals) // a delay prevents a rebuild
 		return top
@@ -319,7 +319,7 @@ func TestARebuildPairsSomeWaitingRecordsAndLetsOthersWait(t *testing.T) {
 	program := func(version int) *topology.Topology {
 		top := topology.New()
 		payments := top.From(joinPayments).Filter(func(p string) bool { return version > 1 || p != "A95" }, topology.Version(version))
-		within := topology.Within(time.Hour).Before(10 * time.Minute)
+		within := topology.Within(time.Hour).Before(10 * time.Minute).Grace(0)
 		top.From(joinOrders).LeftJoin("paid", payments, within, func(a, b string, _ bool) string { return a + "+" + b }).To(joinResults)
 		return top
 	}
@@ -390,7 +390,7 @@ func TestARebuiltTotalContinuesWithARebuiltJoin(t *testing.T) {
 func shopTotals[O any](number func(O) int64, opts ...topology.TableOption) *topology.Topology {
 	top := topology.New()
 	top.From(topology.NewTopic("orders", serde.String, serde.JSON[O]())).
-		LeftJoin("paid", top.From(joinPayments), topology.Within(10*time.Minute), func(o O, _ string, _ bool) int64 { return number(o) }).
+		LeftJoin("paid", top.From(joinPayments), topology.Within(10*time.Minute).Grace(0), func(o O, _ string, _ bool) int64 { return number(o) }).
 		GroupByKey().Aggregate("total", func(sum, n int64) int64 { return sum + n }, opts...).To(joinTotals)
 	return top
 }

@@ -315,7 +315,7 @@ func TestGrowingSessionDoesNotShareItsRow(t *testing.T) {
 	slow.Extra(t)
 	program := func(least int64, opts ...topology.Option) *topology.Topology {
 		top := topology.New()
-		visits := top.From(shopSales).GroupByKey().Window(topology.Session(24 * time.Hour)).Count("visits")
+		visits := top.From(shopSales).GroupByKey().Window(topology.Session(24 * time.Hour).Grace(0)).Count("visits")
 		visits.Stream().Filter(func(n int64) bool { return n >= least }, opts...).Map(byShopAndHour).To(shopReport)
 		return top
 	}

@@ -330,7 +330,7 @@ func TestWindowsThatNoStoreKeepsAreCorrected(t *testing.T) {
 func TestPlanWarnsIfANewOperatorCanRepeatFinalResults(t *testing.T) {
 	program := func(name string, size time.Duration) *topology.Topology {
 		return selling(func(_ *topology.Topology, sales *soldItems) {
-			sales.GroupByKey().Window(topology.Tumbling(size)).Count(name, topology.OnWindowClose()).Stream().Map(byShopAndHour).To(shopEvents)
+			sales.GroupByKey().Window(topology.Tumbling(size).Grace(0)).Count(name, topology.OnWindowClose()).Stream().Map(byShopAndHour).To(shopEvents)
 		})
 	}
 	a := startSelling(t, program("hours", time.Hour))

@@ -51,7 +51,7 @@ func (l *largeProgram) reduce(s *textStream) *textStream {
 }
 
 func (l *largeProgram) window(s *textStream) *textStream {
-	return s.GroupByKey().Window(topology.Tumbling(time.Millisecond)).Reduce(l.name(), keepLatter, topology.OnWindowClose()).DropWindow()
+	return s.GroupByKey().Window(topology.Tumbling(time.Millisecond).Grace(0)).Reduce(l.name(), keepLatter, topology.OnWindowClose()).DropWindow()
 }
 
 func (l *largeProgram) call(s *textStream) *textStream {
@@ -109,7 +109,7 @@ var largeShapes = map[string]func(l *largeProgram, n int){
 		l.s = l.s.Merge(main)
 	},
 	"diamonds of windowed keys": func(l *largeProgram, n int) {
-		s := l.s.GroupByKey().Window(topology.Tumbling(time.Second)).Reduce(l.name(), keepLatter).Stream()
+		s := l.s.GroupByKey().Window(topology.Tumbling(time.Second).Grace(0)).Reduce(l.name(), keepLatter).Stream()
 		for range n {
 			branches := s.Branch(func(v string) bool { return v == "" })
 			s = branches[0].Merge(branches[1])
@@ -136,7 +136,7 @@ var largeShapes = map[string]func(l *largeProgram, n int){
 	"chain of lookups":           repeated(func(l *largeProgram) { l.s = l.lookUp(l.s, l.source().ToTable(l.name())) }),
 	"chain of calls and lookups": repeated(func(l *largeProgram) { l.s = l.lookUp(l.call(l.s), l.source().ToTable(l.name())) }),
 	"chain of stream joins": repeated(func(l *largeProgram) {
-		l.s = l.s.LeftJoin(l.name(), noneOf(l.s), topology.Within(0), func(v, _ string, _ bool) string { return v })
+		l.s = l.s.LeftJoin(l.name(), noneOf(l.s), topology.Within(0).Grace(0), func(v, _ string, _ bool) string { return v })
 	}),
 	"chain of calls and cogroups": repeated(func(l *largeProgram) {
 		l.s = l.call(l.s).GroupByKey().Cogroup(keepLatter).Cogroup(noneOf(l.s).GroupByKey(), keepLatter).Aggregate(l.name()).Stream().Repartition(l.name())

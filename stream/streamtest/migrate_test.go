@@ -52,16 +52,16 @@ var keepers = map[string]func(*payments, keeping) *payments{
 	"first": func(in *payments, k keeping) *payments {
 		return in.GroupBy("all", oneGroup, k.option).First("first", k.option).Stream()
 	},
-	"tumbling windows": inWindows(topology.Tumbling(time.Minute)),
-	"sliding windows":  inWindows(topology.Sliding(time.Minute)),
+	"tumbling windows": inWindows(topology.Tumbling(time.Minute).Grace(0)),
+	"sliding windows":  inWindows(topology.Sliding(time.Minute).Grace(0)),
 	"slices": func(in *payments, k keeping) *payments {
-		windows := in.GroupByKey().Window(topology.Hopping(time.Minute, time.Second))
+		windows := in.GroupByKey().Window(topology.Hopping(time.Minute, time.Second).Grace(0))
 		return windows.Reduce("sums", payment.plus, topology.Merger(payment.plus), topology.OnWindowClose(), k.option).DropWindow()
 	},
-	"sessions": inWindows(topology.Session(time.Minute)),
+	"sessions": inWindows(topology.Session(time.Minute).Grace(0)),
 	"top": func(in *payments, k keeping) *payments {
 		byAmount := func(a, b payment) int { return cmp.Compare(a.Amount, b.Amount) }
-		sums := in.GroupByKey().Window(topology.Tumbling(5*time.Second)).Reduce("sums", payment.plus, k.option, topology.OnWindowClose())
+		sums := in.GroupByKey().Window(topology.Tumbling(5*time.Second).Grace(0)).Reduce("sums", payment.plus, k.option, topology.OnWindowClose())
 		return sums.Top("top", 9, byAmount, k.option).Map(func(_ topology.Window, top []topology.KeyValue[string, payment]) (string, payment) {
 			return fmt.Sprint(top), payment{}
 		})
@@ -85,10 +85,10 @@ var keepers = map[string]func(*payments, keeping) *payments{
 		return in.ToTable("last", k.option).JoinForeign("joined", first, func(payment) string { return "a" }, payment.plus, k.option).Stream()
 	},
 	"join of streams": func(in *payments, k keeping) *payments {
-		return in.Join("joined", in.Filter(isFirst), topology.Within(time.Hour), payment.plus, k.option)
+		return in.Join("joined", in.Filter(isFirst), topology.Within(time.Hour).Grace(0), payment.plus, k.option)
 	},
 	"join of windows": func(in *payments, k keeping) *payments {
-		seconds := topology.Tumbling(time.Second)
+		seconds := topology.Tumbling(time.Second).Grace(0)
 		early := in.GroupByKey().Window(seconds).Reduce("early", payment.plus, k.option, topology.OnWindowClose())
 		late := in.GroupByKey().Window(seconds.Grace(time.Minute)).Reduce("late", payment.plus, k.option, topology.OnWindowClose())
 		return early.Join("joined", late, payment.plus, k.option).Join("again", early, payment.plus, k.option).DropWindow()

@@ -30,7 +30,7 @@ func TestPolicyCoversEveryOperator(t *testing.T) {
 	minute := time.Minute
 	merge := topology.Merger(func(a, b mean) mean { return mean{a.Sum + b.Sum, a.N + b.N, (a.Sum + b.Sum) / (a.N + b.N)} })
 	windows := map[string]topology.Windows{
-		"tumbling": topology.Tumbling(minute), "hopping": topology.Hopping(minute, minute/4), "sliding": topology.Sliding(minute), "session": topology.Session(minute),
+		"tumbling": topology.Tumbling(minute).Grace(0), "hopping": topology.Hopping(minute, minute/4).Grace(0), "sliding": topology.Sliding(minute).Grace(0), "session": topology.Session(minute).Grace(0),
 	}
 	in := topology.NewTopic("in", serde.String, serde.Float64)
 	out := topology.NewTopic("out", serde.Bytes, serde.JSON[mean]())

@@ -67,7 +67,7 @@ func TestOuterJoinEmitsTheResultsThatFellDueInItsRebuild(t *testing.T) {
 		top := topology.New()
 		views := top.From(pageViews).Filter(func(page string) bool { return version > 1 || page != "new" }, topology.Version(version)).Repartition("spread")
 		sales := top.From(shopSales)
-		views.LeftJoin("bought", sales, topology.Within(10*time.Minute), func(page, _ string, _ bool) int64 { return int64(len(page)) }).To(pageCounts)
+		views.LeftJoin("bought", sales, topology.Within(10*time.Minute).Grace(0), func(page, _ string, _ bool) int64 { return int64(len(page)) }).To(pageCounts)
 		return top
 	}
 	d := streamtest.New(t, program(1), streamtest.Partitions(2), streamtest.ManualCommit())
@@ -93,7 +93,7 @@ func TestEachBranchReceivesAnOwedPairOnce(t *testing.T) {
 	program := func(version int) *topology.Topology {
 		top := topology.New()
 		sales := top.From(shopSales).Filter(func(string) bool { return version > 1 }, topology.Version(version))
-		lengths := top.From(pageViews).LeftJoin("bought", sales, topology.Within(20*time.Minute), func(_, item string, _ bool) int64 { return int64(len(item)) })
+		lengths := top.From(pageViews).LeftJoin("bought", sales, topology.Within(20*time.Minute).Grace(0), func(_, item string, _ bool) int64 { return int64(len(item)) })
 		branches := lengths.Branch(func(n int64) bool { return n > 0 })
 		branches[0].To(pageCounts)
 		branches[1].To(shopEvents)

@@ -15,7 +15,7 @@ func TestExpiredWindowsOfSlices(t *testing.T) {
 	in := topology.NewTopic("in", serde.String, serde.String)
 	version := func(retention time.Duration) *topology.Topology {
 		top := topology.New()
-		top.From(in).GroupByKey().Window(topology.Hopping(3*time.Second, time.Second)).Count("n", topology.OnWindowClose(), topology.Retention(retention))
+		top.From(in).GroupByKey().Window(topology.Hopping(3*time.Second, time.Second).Grace(0)).Count("n", topology.OnWindowClose(), topology.Retention(retention))
 		return top
 	}
 	d := streamtest.New(t, version(4*time.Second))

@@ -16,7 +16,7 @@ import (
 func TestWindowsWaitForAllPartitions(t *testing.T) {
 	top := topology.New()
 	words := top.From(lines).GroupBy("words", func(line string) string { return line })
-	words.Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowClose()).To(windowCounts)
+	words.Window(topology.Tumbling(time.Minute).Grace(0)).Count("n", topology.OnWindowClose()).To(windowCounts)
 	d := streamtest.New(t, top, streamtest.Partitions(4))
 	in := d.Input(lines)
 	out := d.Output(windowCounts)

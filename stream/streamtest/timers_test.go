@@ -221,7 +221,7 @@ func TestDelay(t *testing.T) {
 		delayed := source.Delay("delay", until, clockIf(wall)...)
 		delayed.To(timerResults)
 		all := delayed.GroupBy("all", func(int64) string { return "all" })
-		all.Window(topology.Tumbling(time.Second)).Count("counts")
+		all.Window(topology.Tumbling(time.Second).Grace(0)).Count("counts")
 		d := streamtest.New(t, top)
 		in := d.Input(timerCommands)
 		random := rand.New(rand.NewPCG(2, 2))

@@ -17,7 +17,7 @@ import (
 func TestTopBy(t *testing.T) {
 	rankings := topology.NewTopic("rankings", serde.Windowed(serde.String, 20*time.Second), serde.JSON[[]topology.KeyValue[string, int64]]())
 	top := topology.New()
-	top.From(lines).GroupByKey().Window(topology.Hopping(20*time.Second, 10*time.Second)).Count("n", topology.OnWindowClose()).
+	top.From(lines).GroupByKey().Window(topology.Hopping(20*time.Second, 10*time.Second).Grace(0)).Count("n", topology.OnWindowClose()).
 		TopBy("top", 2, func(key string) string { return key[:1] }, cmp.Compare).
 		To(rankings)
 	d := streamtest.New(t, top)

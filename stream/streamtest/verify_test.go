@@ -41,7 +41,7 @@ func TestNewOutputMustNotChangeItsStore(t *testing.T) {
 	job := func(counted string, hasReport bool, options ...topology.WindowOption) *topology.Topology {
 		top := topology.New()
 		hours := top.From(shopSales).Filter(func(item string) bool { return item == counted }).
-			GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours", options...)
+			GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours", options...)
 		if hasReport {
 			hours.Stream().Map(byShopAndHour).To(shopReport)
 		}
@@ -63,7 +63,7 @@ func joinedTotals(failing string, isJoined bool, ofTotal topology.TableOption, o
 			}
 			return true, nil
 		}, topology.OnError(topology.Skip())).GroupByKey()
-		byShop.Window(topology.Tumbling(time.Hour)).Count("hours", ofHours)
+		byShop.Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours", ofHours)
 		sold := byShop.Aggregate("sold", func(n int64, _ string) int64 { return n + 1 }, ofTotal)
 		factors := top.From(shopFactors).ToTable("factor")
 		if isJoined {

@@ -13,7 +13,7 @@ func TestWatermarkNamesTheSlowestPartition(t *testing.T) {
 	top := topology.New()
 	spread := top.From(lines).Repartition("spread")
 	words := spread.GroupBy("words", func(line string) string { return line })
-	words.Window(topology.Tumbling(time.Minute)).Count("n")
+	words.Window(topology.Tumbling(time.Minute).Grace(0)).Count("n")
 	d := streamtest.New(t, top, streamtest.Partitions(3))
 	in := d.Input(lines)
 	expect := func(when string, want streamtest.Watermark) {

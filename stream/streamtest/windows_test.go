@@ -59,7 +59,7 @@ func TestSessionsOverRestartsAndCrashes(t *testing.T) {
 func TestOnWindowCloseLosesNothing(t *testing.T) {
 	results := topology.NewTopic("results", serde.Windowed(serde.String, time.Minute), serde.Int64)
 	top := topology.New()
-	table := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("minutes", topology.OnWindowClose())
+	table := top.From(lines).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Count("minutes", topology.OnWindowClose())
 	table.To(results)
 	for n, crash := range []func(*streamtest.Driver){(*streamtest.Driver).Crash, (*streamtest.Driver).Restart} {
 		d := streamtest.New(t, top, streamtest.ManualCommit(), streamtest.CacheBytes(200))

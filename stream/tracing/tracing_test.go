@@ -209,7 +209,7 @@ func TestRecordsThatWaitKeepTheirTrace(t *testing.T) {
 
 func TestAClosedWindowBelongsToNoTrace(t *testing.T) {
 	top := topology.New()
-	top.From(orders).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("counts", topology.OnWindowClose()).Stream().
+	top.From(orders).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Count("counts", topology.OnWindowClose()).Stream().
 		Map(func(k topology.WindowedKey[string], n int64) (string, int64) { return k.Key, n }).To(totals)
 	r := newRig(t, top)
 	ctx, span := r.provider.Tracer("test").Start(t.Context(), "request")

@@ -19,7 +19,7 @@ import (
 func TestSketchesAgainstBatch(t *testing.T) {
 	requests := topology.NewTopic("requests", serde.String, serde.JSON[[]Request]())
 	top := topology.New()
-	minutes := top.From(requests).GroupByKey().Window(topology.Tumbling(time.Minute)).Aggregate("minutes", func(s Stats, batch []Request) Stats {
+	minutes := top.From(requests).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Aggregate("minutes", func(s Stats, batch []Request) Stats {
 		for _, r := range batch {
 			s = s.Add(r)
 		}

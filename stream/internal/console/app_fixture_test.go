@@ -51,7 +51,7 @@ func (a *revenueApp) topology(window time.Duration) *topology.Topology {
 		return r.Value, nil
 	}, topology.Named("convert"), topology.OnError(topology.DeadLetter("sales-failed"))).Expect(topology.RecordsEvery(time.Hour))
 	countries := euros.GroupBy("by-country", func(s sale) string { return s.Country })
-	sums := countries.Window(topology.Tumbling(window)).Aggregate("totals", func(sum int64, s sale) int64 { return sum + s.Cents })
+	sums := countries.Window(topology.Tumbling(window).Grace(0)).Aggregate("totals", func(sum int64, s sale) int64 { return sum + s.Cents })
 	sums.To(topology.NewTopic(a.output, serde.Windowed(serde.String, window), serde.Int64))
 	euros.Filter(func(s sale) bool { return s.Cents >= 40_000 }, topology.Named("only-large")).To(topology.NewTopic("large-sales", sales.Key, sales.Value))
 	return t

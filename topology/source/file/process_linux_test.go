@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 		counts := topology.NewTopic("counts", serde.String, serde.Int64)
 		at := topology.EventTime(func(s sale) time.Time { return time.Unix(int64(s.Amount), 0) })
 		t.FromSource("sales", JSON[sale](pattern).KeyBy(func(sale) string { return "all" }), at).GroupByKey().
-			Window(topology.Tumbling(time.Minute)).Count("counts", topology.OnWindowClose()).DropWindow().To(counts)
+			Window(topology.Tumbling(time.Minute).Grace(0)).Count("counts", topology.OnWindowClose()).DropWindow().To(counts)
 		program.Main("windows", t, program.Print(counts))
 	case ".jsonl":
 		counts := topology.NewTopic("counts", serde.String, serde.Int64, topology.Compacted())

@@ -170,7 +170,7 @@ func TestTimeHeaderOfAnotherApp(t *testing.T) {
 
 	reader := topology.New()
 	out := reader.FromSource("out", Topic(company.address, "out", serde.String, serde.String))
-	counts := collect(out.GroupByKey().Window(topology.Tumbling(time.Minute)).Count("counts").Stream())
+	counts := collect(out.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Count("counts").Stream())
 	runToEnd(t, reader, configFor("reader", startCluster(t)))
 	if got := counts.get(); len(got) != 2 {
 		t.Errorf("got the windows %v, want two", got)

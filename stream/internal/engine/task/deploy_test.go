@@ -204,7 +204,7 @@ func TestWrongClockDoesNotMoveTheTimeBehindARepartition(t *testing.T) {
 		"single records":     func(events *stream) { events.SelectKey(keyOf).Repartition("keys").To(withoutTimeHeader("out")) },
 		"partial aggregates": func(events *stream) { events.GroupBy("keys", keyOf).Count("counts") },
 		"partial aggregates of windows": func(events *stream) {
-			events.GroupBy("keys", keyOf).Window(topology.Tumbling(time.Second)).Count("counts")
+			events.GroupBy("keys", keyOf).Window(topology.Tumbling(time.Second).Grace(0)).Count("counts")
 		},
 		"updates of a table": func(events *stream) {
 			events.ToTable("latest").Stream().SelectKey(keyOf).Repartition("keys").To(withoutTimeHeader("out"))

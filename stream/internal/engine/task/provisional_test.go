@@ -82,7 +82,7 @@ func countWindows(s *stream) *topology.WindowedTable[string, int64] {
 // sumUp adds up results in longer windows, behind a repartition.
 func sumUp(name string, counts *topology.WindowedTable[string, int64], size time.Duration, opts ...topology.WindowOption) *topology.WindowedTable[string, int64] {
 	all := counts.Stream().GroupBy(name+"-all", func(int64) string { return "all" })
-	return all.Window(topology.Tumbling(size)).Reduce(name, func(a, b int64) int64 { return a + b }, opts...)
+	return all.Window(topology.Tumbling(size).Grace(0)).Reduce(name, func(a, b int64) int64 { return a + b }, opts...)
 }
 
 func leftJoin(events, rows func() *stream) *stream {
@@ -98,7 +98,7 @@ var provisionalCases = map[string]func(events, rows func() *stream) *stream{
 		return perWindow(sumUp("total", sessions, time.Hour))
 	},
 	"count of a left join": func(events, rows func() *stream) *stream {
-		return perWindow(leftJoin(events, rows).GroupByKey().Window(topology.Tumbling(400*ms)).Count("n", topology.OnWindowClose()))
+		return perWindow(leftJoin(events, rows).GroupByKey().Window(topology.Tumbling(400*ms).Grace(0)).Count("n", topology.OnWindowClose()))
 	},
 }
 

@@ -230,7 +230,7 @@ func TestManyWindowsCloseInSteps(t *testing.T) {
 		}
 	}
 	for name, build := range map[string]func(events, _ func() *stream) *stream{
-		"tumbling": windows(topology.Tumbling(5 * ms)), "session": windows(topology.Session(2 * ms)), "sliding": windows(topology.Sliding(2 * ms)),
+		"tumbling": windows(topology.Tumbling(5 * ms).Grace(0)), "session": windows(topology.Session(2 * ms).Grace(0)), "sliding": windows(topology.Sliding(2 * ms).Grace(0)),
 	} {
 		w := newWorld(t, byKey(build), rand.New(rand.NewPCG(1, 1)))
 		w.cacheBytes = 50_000

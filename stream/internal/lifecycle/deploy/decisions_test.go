@@ -171,24 +171,24 @@ func keepLeft(v, _ string, _ bool) string  { return v }
 func keepCount(n int64) int64              { return n }
 
 func hoursOf(s *textStream, opts ...topology.WindowOption) {
-	s.GroupByKey().Window(topology.Tumbling(time.Hour)).Count("n", opts...)
+	s.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("n", opts...)
 }
 
 var acceptedDeploys = map[string]decisionCase{
 	"a wider join before a total": {want: "keep join, keep n", why: "only to records whose whole window the store still covers", program: func(r release) {
-		r.read("truncated").LeftJoin("join", r.read("other"), topology.Within(changed(r, time.Minute, time.Hour)), keepLeft).GroupByKey().Count("n")
+		r.read("truncated").LeftJoin("join", r.read("other"), topology.Within(changed(r, time.Minute, time.Hour)).Grace(0), keepLeft).GroupByKey().Count("n")
 	}},
 	"a wider join before a rebuilt and a kept total": {want: "rebuild join, keep kept, rebuild n", why: "a rebuild needs its results", program: func(r release) {
-		pairs := r.read("in").Join("join", r.read("other"), topology.Within(changed(r, time.Minute, time.Hour)), keepFirst)
+		pairs := r.read("in").Join("join", r.read("other"), topology.Within(changed(r, time.Minute, time.Hour)).Grace(0), keepFirst)
 		pairs.GroupByKey().Count("kept")
 		r.count(pairs)
 	}},
 	"a left join before an ordered total": {want: "keep join, keep n", why: "the results in topic out can be delayed", program: func(r release) {
 		var pairs *textStream
 		if r.isNext {
-			pairs = r.read("in").LeftJoin("join", r.read("other"), topology.Within(time.Minute), keepLeft)
+			pairs = r.read("in").LeftJoin("join", r.read("other"), topology.Within(time.Minute).Grace(0), keepLeft)
 		} else {
-			pairs = r.read("in").Join("join", r.read("other"), topology.Within(time.Minute), keepFirst)
+			pairs = r.read("in").Join("join", r.read("other"), topology.Within(time.Minute).Grace(0), keepFirst)
 		}
 		pairs.GroupByKey().Reduce("n", keepFirst).To(r.output())
 	}},
@@ -291,7 +291,7 @@ var obstacles = map[string]decisionCase{
 			groups.Sum("sum", func(string) float64 { return 1 })
 		}},
 	"a Max of lost windows becomes a Count": {want: "start groups, keep hours, start n, drop n-values", program: func(r release) {
-		hours := r.read("truncated").GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours")
+		hours := r.read("truncated").GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours")
 		groups := hours.GroupRows("groups", func(k topology.WindowedKey[string], n int64) (string, int64) { return k.Key, n })
 		if r.isNext {
 			groups.Count("n", r.version.FromNow())
@@ -304,7 +304,7 @@ var obstacles = map[string]decisionCase{
 		changed(r, groups.Min[string], groups.Max[string])("n", strings.ToLower)
 	}},
 	"one side of a window join": {want: "rebuild both, keep m, rebuild n", program: func(r release) {
-		hours := r.read("in").GroupByKey().Window(topology.Tumbling(time.Hour))
+		hours := r.read("in").GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0))
 		hours.Count("n", topology.OnWindowClose(), r.version).Join("both", hours.Count("m", topology.OnWindowClose()), plus)
 	}},
 	"calls become batches": {want: "keep call", program: func(r release) {
@@ -344,11 +344,11 @@ var obstacles = map[string]decisionCase{
 		r.count(s)
 	}},
 	"a narrower outer join with a new version": {want: "refuse n", why: "two results, or none", advice: "change only the join", program: func(r release) {
-		within := topology.Within(changed(r, time.Hour, time.Minute))
+		within := topology.Within(changed(r, time.Hour, time.Minute)).Grace(0)
 		r.read("in").LeftJoin("n", r.read("other"), within, keepLeft, advised(r, r.version, topology.Version(1))).To(r.output())
 	}},
 	"longer windows before final windows": {want: "refuse first, keep n, keep total", why: "has closed its own", keepsVersion: true, program: func(r release) {
-		first := r.read("in").GroupByKey().Window(topology.Tumbling(changed(r, time.Minute, time.Hour))).Count("first", topology.OnWindowClose(), r.version)
+		first := r.read("in").GroupByKey().Window(topology.Tumbling(changed(r, time.Minute, time.Hour)).Grace(0)).Count("first", topology.OnWindowClose(), r.version)
 		first.DropWindow().GroupByKey().Window(topology.Tumbling(time.Hour)).Count("n", topology.OnWindowClose()).DropWindow().GroupByKey().Count("total")
 	}},
 	"a removed store without its input": {want: "drop n", advice: `t.Dropped("n")`, program: func(r release) {
@@ -378,11 +378,11 @@ var uncorrectableOutputs = map[string]decisionCase{
 		r.From(topology.NewTopic("in", changed(r, serde.String, serde.JSON[string]()), serde.String)).ToTable("n").To(r.output())
 	}},
 	"other windows": {want: "rebuild n", why: "the window has changed", advice: "a new name", program: func(r release) {
-		r.read("in").GroupByKey().Window(topology.Tumbling(changed(r, time.Hour, time.Minute))).Count("n").
+		r.read("in").GroupByKey().Window(topology.Tumbling(changed(r, time.Hour, time.Minute)).Grace(0)).Count("n").
 			ToSink(r.output().Name, &sinktest.Target[topology.WindowedKey[string], int64]{})
 	}},
 	"a join of longer hopping windows": {want: "rebuild both, rebuild n", why: "earlier ones stay as they are", program: func(r release) {
-		n := r.read("in").GroupByKey().Window(topology.Hopping(changed(r, time.Hour, 2*time.Hour), time.Minute)).Count("n", topology.OnWindowClose())
+		n := r.read("in").GroupByKey().Window(topology.Hopping(changed(r, time.Hour, 2*time.Hour), time.Minute).Grace(0)).Count("n", topology.OnWindowClose())
 		n.Join("both", n, plus).ToSink(r.output().Name, &sinktest.Target[topology.WindowedKey[string], int64]{})
 	}},
 	"a target that only appends": {want: "rebuild n", why: "can't delete rows", advice: "a new name", program: func(r release) {

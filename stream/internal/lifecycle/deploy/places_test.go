@@ -42,7 +42,7 @@ func chainOf(t *testing.T, steps string) *manifest.Manifest {
 		case "count":
 			s.GroupBy("by-value", strings.ToLower).Count("count")
 		case "hourly":
-			s = s.GroupByKey().Window(topology.Tumbling(time.Hour)).Last("hourly", topology.OnWindowClose()).Stream().
+			s = s.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Last("hourly", topology.OnWindowClose()).Stream().
 				Map(func(k topology.WindowedKey[string], v string) (string, string) { return k.Key, v })
 		case "table":
 			s = s.ToTable("own").Stream()

@@ -96,7 +96,7 @@ func TestReplacedOutputGivesUpItsHistoryOnlyIfItMust(t *testing.T) {
 			func(r release) {
 				size := changed(r, time.Hour, 2*time.Hour)
 				out := topology.NewTopic("out", serde.Windowed(serde.String, size), serde.Int64)
-				counts := r.read("in").GroupByKey().Window(topology.Tumbling(size)).Count("n")
+				counts := r.read("in").GroupByKey().Window(topology.Tumbling(size).Grace(0)).Count("n")
 				counts.Stream().To(out, topology.WithHistory(), topology.Named("out"))
 			},
 			"keep: new output out",
@@ -127,7 +127,7 @@ func TestRewiredHistoryOutputNeedsHistory(t *testing.T) {
 func shopReport(isLeft, changesTotal bool) func(release) {
 	return func(r release) {
 		orders := r.read("just-truncated")
-		within := topology.Within(changed(r, time.Hour, 2*time.Hour))
+		within := topology.Within(changed(r, time.Hour, 2*time.Hour)).Grace(0)
 		var paid *textStream
 		if isLeft {
 			paid = orders.LeftJoin("paid", r.read("payments"), within, keepLeft)
@@ -136,7 +136,7 @@ func shopReport(isLeft, changesTotal bool) func(release) {
 		}
 		paid.To(r.output())
 		groups := paid.Repartition("by-shop").LeftJoinTable(r.read("compacted").ToTable("shops"), keepLeft).GroupByKey()
-		groups.Window(topology.Tumbling(changed(r, time.Hour, 2*time.Hour))).Count("n")
+		groups.Window(topology.Tumbling(changed(r, time.Hour, 2*time.Hour)).Grace(0)).Count("n")
 		if r.isNext && changesTotal {
 			groups.Aggregate("total", keepFirst)
 		} else {

@@ -98,7 +98,7 @@ func (p scriptProgram) add(input any, verb, name string, rest []string) any {
 		case "total":
 			return in.GroupByKey().Reduce(name, first, scriptOptions[topology.TableOption](rest)...)
 		case "hours":
-			return in.GroupByKey().Window(topology.Tumbling(time.Hour)).Count(name, scriptVersion(rest))
+			return in.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count(name, scriptVersion(rest))
 		case "lookup":
 			return in.JoinTable(p.named[name].(scriptTable), first)
 		case "to":

@@ -55,7 +55,7 @@ var brokenApps = []struct {
 		r.feed("in", 10, 2*second, r.changed(always(`{"ids":[1],"order":{"status":"paid"}}`), always(`{"ids":[1],"order":{"state":"paid"}}`)))
 	}},
 	{"seconds are read as milliseconds", "implausible-time in", "looks like seconds", 10 * second, func(r *rig) {
-		r.count(topology.Tumbling(minute), timeInValue)
+		r.count(topology.Tumbling(minute).Grace(0), timeInValue)
 		r.feed("in", 10, 2*second, withTime(func(int) int64 { return time.Now().Unix() }))
 	}},
 	{"the call for one key fails", "stuck-calls call", "the service is down", 40 * second, func(r *rig) {
@@ -189,19 +189,19 @@ var brokenApps = []struct {
 		r.write("rows", 1000, always(`{"buyer":{"id":"7","town":"Ulm"}}`))
 	}},
 	{"most of a short backlog is late", "unmet-expectation counts", "by default, but 14 of the last 21 records were late", 20 * second, func(r *rig) {
-		r.count(topology.Tumbling(minute))
+		r.count(topology.Tumbling(minute).Grace(0))
 		r.write("in", 21, twoInThreeAreLate)
 	}},
 	{"most of a few records are late for their sessions", "unmet-expectation counts", "records were late", 8 * minute, func(r *rig) {
-		r.count(topology.Session(minute))
+		r.count(topology.Session(minute).Grace(0))
 		r.feed("in", 1, 20*second, twoInThreeAreLate)
 	}},
 	{"most records are late for a join", "unmet-expectation pairs", "200 of the last 300 records were late", 20 * second, func(r *rig) {
-		r.From(in).Join("pairs", r.From(rows), topology.Within(minute), first).To(out)
+		r.From(in).Join("pairs", r.From(rows), topology.Within(minute).Grace(0), first).To(out)
 		r.write("in", 300, twoInThreeAreLate)
 	}},
 	{"too many records are late", "unmet-expectation counts", "50 of the last 500 records were late (10%)", 30 * second, func(r *rig) {
-		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute)).Count("counts").Expect(topology.LateAtMost(0.01))
+		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute).Grace(0)).Count("counts").Expect(topology.LateAtMost(0.01))
 		r.write("in", 500, oneInTenIsLate)
 	}},
 	{"the table of a join is empty", "unmet-expectation join", "0 of the last 500 records matched", 40 * second, func(r *rig) {
@@ -233,7 +233,7 @@ var brokenApps = []struct {
 		r.feed("in", 10, 2*second, r.changed(mixed(2, always("eu"), always("us")), always("us")))
 	}},
 	{"the keys of a join with a long window have changed", "unmet-expectation pairs", "expected RecordsEvery", 80 * second, func(r *rig) {
-		r.From(in).Join("pairs", r.From(rows), topology.Within(time.Hour), first).Expect(everyHalfMinute).To(out)
+		r.From(in).Join("pairs", r.From(rows), topology.Within(time.Hour).Grace(0), first).Expect(everyHalfMinute).To(out)
 		r.write("rows", 100, plain)
 		r.feed("in", 10, 2*second, r.changed(plain, unknownKeys))
 	}},
@@ -246,7 +246,7 @@ var brokenApps = []struct {
 		r.feed("in", 10, 2*second, r.changed(plain, always("0")))
 	}},
 	{"one side of a left join of streams has stopped", "unmet-expectation pairs", "records matched", 2 * minute, func(r *rig) {
-		r.From(in).LeftJoin("pairs", r.From(rows), topology.Within(5*second), firstOfLeft).Expect(mostMatch).To(out)
+		r.From(in).LeftJoin("pairs", r.From(rows), topology.Within(5*second).Grace(0), firstOfLeft).Expect(mostMatch).To(out)
 		write := r.writer("rows", plain)
 		r.background.Go(func() {
 			for write(10); r.sleep(2*second) && !r.after(30*second); {
@@ -264,7 +264,7 @@ var brokenApps = []struct {
 		r.feed("in", 10, 2*second, r.changed(plain, always("bad")))
 	}},
 	{"the keys of two streams never match", "unmet-expectation pairs", "records matched (0%)", minute, func(r *rig) {
-		r.From(in).Join("pairs", r.From(rows), topology.Within(10*second), first).Expect(mostMatch).To(out)
+		r.From(in).Join("pairs", r.From(rows), topology.Within(10*second).Grace(0), first).Expect(mostMatch).To(out)
 		r.feed("rows", 10, 2*second, unknownKeys)
 		steady(r)
 	}},
@@ -274,7 +274,7 @@ var brokenApps = []struct {
 		r.feed("in", 10, 2*second, r.changed(plain, always("bad")))
 	}},
 	{"the keys are missing", "losing-operator in.group-by-key", "", 60 * second, func(r *rig) {
-		r.count(topology.Tumbling(minute))
+		r.count(topology.Tumbling(minute).Grace(0))
 		r.feed("in", 10, 2*second, func(i int) plan.Record {
 			return inPartition(int32(i%2), plan.Record{Value: []byte("v"), Timestamp: time.Now().UnixMilli()})
 		})
@@ -284,7 +284,7 @@ var brokenApps = []struct {
 		r.feed("in", 10, 2*second, r.changed(plain, func(int) plan.Record { return plan.Record{Key: []byte("k"), Timestamp: time.Now().UnixMilli()} }))
 	}},
 	{"one record is from the future", "late-records counts", "offset 20 of partition 1 of topic in is from the future", 20 * second, func(r *rig) {
-		r.count(topology.Tumbling(10*second), timeInValue)
+		r.count(topology.Tumbling(10*second).Grace(0), timeInValue)
 		r.feed("in", 10, 2*second, func(i int) plan.Record {
 			return inPartition(1, sentRecord("k", fmt.Sprint(time.Now().Add(map[bool]time.Duration{true: 50 * minute}[i == 20]).UnixMilli())))
 		})
@@ -294,15 +294,15 @@ var brokenApps = []struct {
 		r.feed("in", 10, 2*second, r.changed(withTime(func(int) int64 { return time.Now().UnixMilli() }), withTime(func(int) int64 { return 0 })))
 	}},
 	{"local time is read as UTC", "implausible-time in", "time zone", 10 * second, func(r *rig) {
-		r.count(topology.Tumbling(minute), timeInValue)
+		r.count(topology.Tumbling(minute).Grace(0), timeInValue)
 		r.feed("in", 10, 2*second, withTime(func(int) int64 { return time.Now().Add(2 * time.Hour).UnixMilli() }))
 	}},
 	{"the clock of the producer has stopped", "stuck-time in", "its event time stays at", 90 * second, func(r *rig) {
-		r.count(topology.Tumbling(10*second), timeInValue)
+		r.count(topology.Tumbling(10*second).Grace(0), timeInValue)
 		r.feed("in", 10, 2*second, withTime(func(int) int64 { return r.began.UnixMilli() }))
 	}},
 	{"an empty partition holds back the windows", "stuck-time by-value", "waits for partition 1", 90 * second, func(r *rig) {
-		r.From(in, topology.IdleTimeout(time.Hour)).GroupBy("by-value", topology.Identity).Window(topology.Tumbling(10*second)).Count("counts", topology.OnWindowClose())
+		r.From(in, topology.IdleTimeout(time.Hour)).GroupBy("by-value", topology.Identity).Window(topology.Tumbling(10*second).Grace(0)).Count("counts", topology.OnWindowClose())
 		r.feed("in", 10, 2*second, func(i int) plan.Record { return inPartition(0, plain(i)) })
 	}},
 }

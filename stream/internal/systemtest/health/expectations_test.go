@@ -81,12 +81,12 @@ func TestDeadProducerIsFoundWhileRecordsWait(t *testing.T) {
 			r.From(in, topology.Disorder(20*second)).Expect(everyHalfMinute).InOrder().To(out)
 		},
 		"for a window": func(r *rig) {
-			counts := r.From(rows).GroupByKey().Window(topology.Tumbling(time.Hour)).Count("counts", topology.OnWindowClose()).DropWindow().ToTable("last")
+			counts := r.From(rows).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("counts", topology.OnWindowClose()).DropWindow().ToTable("last")
 			r.From(in).Expect(everyHalfMinute).LeftJoinTable(counts, func(v string, _ int64, _ bool) string { return v }).To(out)
 			r.write("rows", 10, plain)
 		},
 		"in a table": func(r *rig) {
-			last := r.From(in).GroupByKey().Window(topology.Tumbling(time.Hour)).Last("last", topology.OnWindowClose()).DropWindow()
+			last := r.From(in).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Last("last", topology.OnWindowClose()).DropWindow()
 			last.JoinTable(r.From(rows).ToTable("table"), first).Expect(everyHalfMinute).To(out)
 			r.feed("rows", 10, 10*second, plain)
 		},
@@ -221,7 +221,7 @@ func twoInThreeAreLate(i int) plan.Record {
 
 func TestFindingsThatDoNotAlert(t *testing.T) {
 	slow.Test(t)
-	minutes := topology.Tumbling(minute)
+	minutes := topology.Tumbling(minute).Grace(0)
 	for name, c := range map[string]struct {
 		hint    string
 		prepare func(*rig)
@@ -268,7 +268,7 @@ func TestDefaultExpectationsMakeRoomInAFullCheckpoint(t *testing.T) {
 		r.cfg.Logger = zerolog.New(log)
 		groups := r.From(in).GroupByKey()
 		for i := range 135 {
-			groups.Window(topology.Tumbling(minute)).Count(fmt.Sprint("counts-", i))
+			groups.Window(topology.Tumbling(minute).Grace(0)).Count(fmt.Sprint("counts-", i))
 		}
 		r.feed("in", 1, minute, func(int) plan.Record { return plain(0) })
 		r.start()

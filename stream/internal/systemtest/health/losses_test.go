@@ -65,7 +65,7 @@ func TestJoinCountsTheRecordsWithoutARow(t *testing.T) {
 func TestJoinOfStreamsCountsTheRecordsWithoutAPartner(t *testing.T) {
 	slow.Extra(t)
 	inVirtualTime(t, func(r *rig) {
-		r.From(in).Join("pairs", r.From(rows), topology.Within(10*second), first).To(out)
+		r.From(in).Join("pairs", r.From(rows), topology.Within(10*second).Grace(0), first).To(out)
 		r.write("in", 100, plain)
 		r.write("rows", 5, unknownKeys)
 		r.sleep(6 * second) // so that the partners are in other rows
@@ -87,7 +87,7 @@ func TestJoinOfStreamsCountsTheRecordsWithoutAPartner(t *testing.T) {
 func TestSomeLateRecordsAreOnlyAWarning(t *testing.T) {
 	slow.Test(t)
 	inVirtualTime(t, func(r *rig) {
-		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute)).Count("counts", topology.OnWindowClose())
+		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute).Grace(0)).Count("counts", topology.OnWindowClose())
 		r.feed("in", 500, 2*second, oneInTenIsLate)
 		r.start()
 		r.sleep(minute)
@@ -186,7 +186,7 @@ func TestDeletionsThatCompactionMayHaveRemoved(t *testing.T) {
 func TestWindowsThatAResetLeavesOut(t *testing.T) {
 	slow.Extra(t)
 	inVirtualTime(t, func(r *rig) {
-		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute)).Count("counts")
+		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute).Grace(0)).Count("counts")
 		r.must(r.client.AlterConfigs(r.ctx, client.TopicResource("in"), map[string]string{"message.timestamp.after.max.ms": "9999999999"}))
 		r.write("in", 1, func(int) plan.Record {
 			return inPartition(0, plan.Record{Key: []byte("k"), Value: []byte("v"), Timestamp: time.Now().Add(20 * 24 * time.Hour).UnixMilli()})

@@ -44,7 +44,7 @@ var unusualApps = []struct {
 		r.feed("in", 100, 2*second, plain)
 	}},
 	{"input that has ended", func(r *rig) {
-		r.count(topology.Tumbling(second))
+		r.count(topology.Tumbling(second).Grace(0))
 		r.write("in", 500, plain)
 	}},
 	{"a filter that passes nothing", func(r *rig) {
@@ -103,15 +103,15 @@ var unusualApps = []struct {
 		r.feed("in", 110, minute, plain)
 	}},
 	{"windows of a day over dates", func(r *rig) {
-		r.count(topology.Tumbling(24*time.Hour), timeInValue)
+		r.count(topology.Tumbling(24*time.Hour).Grace(0), timeInValue)
 		r.feed("in", 10, 2*second, withTime(func(int) int64 { return r.began.UnixMilli() }))
 	}},
 	{"short windows behind a repartition, and an empty partition", func(r *rig) {
-		r.From(in).GroupBy("by-value", topology.Identity).Window(topology.Tumbling(second)).Count("counts", topology.OnWindowClose())
+		r.From(in).GroupBy("by-value", topology.Identity).Window(topology.Tumbling(second).Grace(0)).Count("counts", topology.OnWindowClose())
 		r.feed("in", 10, 20*second, func(i int) plan.Record { return inPartition(0, plain(i)) })
 	}},
 	{"old event times in new records", func(r *rig) {
-		r.count(topology.Tumbling(minute), timeInValue)
+		r.count(topology.Tumbling(minute).Grace(0), timeInValue)
 		r.feed("in", 10, 2*second, withTime(func(int) int64 { return time.Now().AddDate(-20, 0, 0).UnixMilli() }))
 	}},
 	{"a left join that rarely matches", func(r *rig) {
@@ -170,7 +170,7 @@ var unusualApps = []struct {
 		steady(r)
 	}},
 	{"a join with the results of long windows", func(r *rig) {
-		counts := r.From(rows).GroupByKey().Window(topology.Tumbling(time.Hour)).Count("counts", topology.OnWindowClose()).DropWindow().ToTable("last")
+		counts := r.From(rows).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("counts", topology.OnWindowClose()).DropWindow().ToTable("last")
 		r.From(in).LeftJoinTable(counts, func(v string, _ int64, _ bool) string { return v }).To(out)
 		r.feed("rows", 10, 2*second, plain)
 		steady(r)
@@ -208,7 +208,7 @@ var unusualApps = []struct {
 		r.commitEvery("in", 38*second)
 	}},
 	{"windows behind a merge with a producer that commits every two minutes", func(r *rig) {
-		r.From(in).Merge(r.From(rows)).GroupBy("by-value", topology.Identity).Window(topology.Tumbling(second)).Count("counts", topology.OnWindowClose())
+		r.From(in).Merge(r.From(rows)).GroupBy("by-value", topology.Identity).Window(topology.Tumbling(second).Grace(0)).Count("counts", topology.OnWindowClose())
 		r.commitEvery("rows", 2*minute)
 		steady(r)
 	}},

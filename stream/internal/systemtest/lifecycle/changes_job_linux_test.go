@@ -86,7 +86,7 @@ func (j shopJob) topology(database string, onRead func(shopOrder)) *topology.Top
 	}
 	sales := orders.Filter(j.isReal).SelectKey(func(o shopOrder) string { return o.Product }).Repartition("by-product").JoinTable(products, j.price)
 	byShop := sales.GroupBy("by-shop", func(s shopSale) string { return s.Shop })
-	j.addHours(byShop.Window(topology.Tumbling(time.Hour)), database)
+	j.addHours(byShop.Window(topology.Tumbling(time.Hour).Grace(0)), database)
 	j.addTotals(byShop, database)
 	if j.hasReport {
 		j.addReport(sales, database)
@@ -142,7 +142,7 @@ func (j shopJob) addReport(sales *topology.Stream[string, shopSale], database st
 		Orders int64
 	}
 	toRow := func(k hourKey, orders int64) row { return row{byHour(k), orders} }
-	sales.GroupByKey().Window(topology.Tumbling(time.Hour)).Count("report", topology.OnWindowClose(), j.reportVersion).
+	sales.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("report", topology.OnWindowClose(), j.reportVersion).
 		ToSink("report-rows", postgres.Upsert(database, "report", toRow))
 }
 

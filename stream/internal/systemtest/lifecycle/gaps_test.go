@@ -31,7 +31,7 @@ func countIn(s letters, name string, windows topology.Windows) letters {
 }
 
 func TestStoresThatNeedLostRecords(t *testing.T) {
-	hours := topology.Tumbling(time.Hour)
+	hours := topology.Tumbling(time.Hour).Grace(0)
 	concat := func(a, b string) string { return a + b }
 	for name, test := range map[string]struct {
 		build                func(s, other letters)
@@ -47,7 +47,7 @@ func TestStoresThatNeedLostRecords(t *testing.T) {
 			other.JoinTable(s.ToTable("a"), concat).GroupByKey().Window(hours).Count("b")
 		}, "a b", "b"},
 		"windows after sessions": {func(s, _ letters) {
-			countIn(countIn(s, "a", topology.Session(time.Hour)), "b", hours).To(out)
+			countIn(countIn(s, "a", topology.Session(time.Hour).Grace(0)), "b", hours).To(out)
 		}, "b", "a b"},
 	} {
 		m := manifestOf(t, test.build)
@@ -69,8 +69,8 @@ func swap(key, value string) (string, string) { return value, key }
 
 func TestWindowsLeaveOutWhatUpstreamWindowsLack(t *testing.T) {
 	m := manifestOf(t, func(s, other letters) {
-		countIn(countIn(s, "minutes", topology.Tumbling(time.Minute)), "seconds", topology.Tumbling(time.Second)).To(out)
-		countIn(other, "complete", topology.Tumbling(time.Minute)).To(out)
+		countIn(countIn(s, "minutes", topology.Tumbling(time.Minute).Grace(0)), "seconds", topology.Tumbling(time.Second).Grace(0)).To(out)
+		countIn(other, "complete", topology.Tumbling(time.Minute).Grace(0)).To(out)
 	})
 	lost := map[string][]deploy.Truncation{in.Name: {{Gap: checkpoint.Gap{Kind: checkpoint.AtStart, Until: 70_000}}}}
 	next := deploy.NewChange(&manifest.Manifest{}, m).Succeed(nil)

@@ -93,7 +93,7 @@ func TestReadingTheInputAgain(t *testing.T) {
 	slow.Extra(t)
 	r := newRescaleRig(t)
 	r.build(func(events, _ func() *text) *text {
-		return describe(events().GroupByKey().Window(topology.Tumbling(time.Second)).Count("n", topology.OnWindowClose()))
+		return describe(events().GroupByKey().Window(topology.Tumbling(time.Second).Grace(0)).Count("n", topology.OnWindowClose()))
 	})
 	r.write(round("events", "a", 1100, before)...)
 	r.runInput(0)

@@ -244,7 +244,7 @@ func ticks(at int64, n int32) (events []event) {
 func TestProducersNoticeAtDifferentTimes(t *testing.T) {
 	r := newRescaleRig(t)
 	r.build(func(events, _ func() *text) *text {
-		return describe(events().GroupByKey().Window(topology.Tumbling(time.Second)).Count("n", topology.OnWindowClose()))
+		return describe(events().GroupByKey().Window(topology.Tumbling(time.Second).Grace(0)).Count("n", topology.OnWindowClose()))
 	})
 	r.write(round("events", "", 100, before)...)
 	r.runInput(0)

@@ -79,7 +79,7 @@ func TestAppTellsItsOwnTrimmingFromALoss(t *testing.T) {
 	input, changelog := client.Partition{Topic: in.Name}, client.Partition{Topic: "shop-counts-changelog"}
 	counting := func() *topology.Topology {
 		t := topology.New()
-		countsOf(t.From(in).GroupByKey().Window(topology.Tumbling(time.Second))).To(out)
+		countsOf(t.From(in).GroupByKey().Window(topology.Tumbling(time.Second).Grace(0))).To(out)
 		return t
 	}
 	c := newRestorable(t)

@@ -129,7 +129,7 @@ func minuteOf(value string) time.Time {
 func hoursOf(group string) *topology.Topology {
 	top := topology.New()
 	top.From(in, topology.EventTime(minuteOf)).GroupBy("all", func(string) string { return group }).
-		Window(topology.Tumbling(time.Hour)).Count("hours").Stream().
+		Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours").Stream().
 		Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 			return fmt.Sprint(k.Key, k.Start/time.Hour.Milliseconds()), fmt.Sprint(n)
 		}).To(keyedOut)
@@ -203,7 +203,7 @@ func TestResetSendsWithheldWindowsThatShareARow(t *testing.T) {
 	t.Parallel()
 	latestHour := func() *topology.Topology {
 		top := topology.New()
-		top.From(in, topology.EventTime(minuteOf)).GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hours").Stream().
+		top.From(in, topology.EventTime(minuteOf)).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hours").Stream().
 			Map(func(_ topology.WindowedKey[string], n int64) (string, string) { return "latest", fmt.Sprint(n) }).To(keyedOut)
 		return top
 	}
@@ -250,7 +250,7 @@ func TestDeploysDuringARereadSendNoPartialSessions(t *testing.T) {
 	sessions := func(version int, stallsAt string) *topology.Topology {
 		top := topology.New()
 		top.From(topology.NewTopic[string, string](in.Name, serde.String, stallingAt{serde.String, stallsAt}), topology.EventTime(minuteOf)).
-			GroupByKey().Window(topology.Session(time.Hour)).Count("visits", topology.Version(version)).
+			GroupByKey().Window(topology.Session(time.Hour).Grace(0)).Count("visits", topology.Version(version)).
 			MapValues(func(n int64) string { return fmt.Sprint(n) }).
 			To(topology.NewTopic(out.Name, serde.Session(serde.String), serde.String, topology.Compacted()))
 		return top

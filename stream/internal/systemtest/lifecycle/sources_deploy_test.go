@@ -184,7 +184,7 @@ func TestReplacedSourceSkipsTheWindowThatBothSourcesShare(t *testing.T) {
 		cupsAsMinutes := func(s sale) time.Time { return time.Date(2026, 1, 1, 0, s.Cups, 0, 0, time.UTC) }
 		top := topology.New()
 		top.FromSource(name, salesIn[sale](f), topology.EventTime(cupsAsMinutes)).MapValues(show[sale]).
-			GroupByKey().Window(topology.Tumbling(time.Hour)).Reduce("hourly", concat, topology.OnWindowClose(), version).
+			GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Reduce("hourly", concat, topology.OnWindowClose(), version).
 			Stream().Map(func(k topology.WindowedKey[string], all string) (string, string) { return k.String(), all }).To(out)
 		return top
 	}

@@ -82,7 +82,7 @@ func TestWindowsWaitForASourceThatIsDown(t *testing.T) {
 	top := topology.New()
 	fast := top.FromSource("fast", newScript(emitEvent("k", "1"), emit(sourceRecord{Key: "k", Time: lastYear.Add(time.Hour)})))
 	slow := top.FromSource("slow", newScript(downUntil(&up), emitEvent("k", "2")))
-	fast.Merge(slow).GroupByKey().Window(topology.Tumbling(time.Minute)).Count("counts", topology.OnWindowClose()).Stream().
+	fast.Merge(slow).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(0)).Count("counts", topology.OnWindowClose()).Stream().
 		Map(func(k topology.WindowedKey[string], n int64) (string, string) { return k.Key, strconv.FormatInt(n, 10) }).To(out)
 	p := c.startAndWait(top)
 	await.True(t, "the outage is a problem", func() bool { return p.hasProblem(status.FailingSource) })

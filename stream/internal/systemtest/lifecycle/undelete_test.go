@@ -293,7 +293,9 @@ func TestUndeletingIgnoresASuccessorThatTheAppHasNotRead(t *testing.T) {
 	}
 }
 
-func countHourly(s *text) *text { return countsOf(s.GroupByKey().Window(topology.Tumbling(time.Hour))) }
+func countHourly(s *text) *text {
+	return countsOf(s.GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)))
+}
 
 func TestAppDoesNotCreateADeletedInput(t *testing.T) {
 	slow.Extra(t)

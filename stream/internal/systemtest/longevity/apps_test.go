@@ -49,16 +49,16 @@ func job() *topology.Topology {
 		s.MapValues(func(n int64) string { return what + " " + strconv.FormatInt(n, 10) }).To(reports)
 	}
 
-	report("paid", placed.Join("paid", t.From(payments), topology.Within(20*time.Second), func(o Order, _ string) int64 { return o.Cents }))
+	report("paid", placed.Join("paid", t.From(payments), topology.Within(20*time.Second).Grace(0), func(o Order, _ string) int64 { return o.Cents }))
 	report("reminded", placed.Delay("reminders", func(r *topology.Record[string, Order]) time.Time { return r.Time.Add(30 * time.Second) }).MapValues(cents))
 
 	byCustomer := placed.SelectKey(func(o Order) string { return o.Customer }).Repartition("by-customer")
 	report("spent", byCustomer.GroupByKey().Sum("spent", cents, topology.TTL(2*time.Minute)).Stream())
-	report("visit", byCustomer.GroupByKey().Window(topology.Session(15*time.Second)).Count("visits", topology.OnWindowClose()).DropWindow())
+	report("visit", byCustomer.GroupByKey().Window(topology.Session(15*time.Second).Grace(0)).Count("visits", topology.OnWindowClose()).DropWindow())
 
 	located := byCustomer.JoinTable(cities, func(o Order, city string) Order { return Order{city, o.Cents} })
 	report("minute", located.GroupBy("by-city", func(o Order) string { return o.Customer }).
-		Window(topology.Tumbling(time.Minute)).Sum("minutes", cents, topology.OnWindowClose()).DropWindow())
+		Window(topology.Tumbling(time.Minute).Grace(0)).Sum("minutes", cents, topology.OnWindowClose()).DropWindow())
 	return t
 }
 

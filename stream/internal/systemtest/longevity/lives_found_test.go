@@ -102,7 +102,7 @@ func TestRebuildSendsTheWindowsThatWereLeftOut(t *testing.T) {
 	out := topology.NewTopic("out", serde.Windowed(serde.String, time.Hour), serde.Int64)
 	program := func(version topology.VersionOption) *topology.Topology {
 		top := topology.New()
-		top.From(textTopic("in")).GroupByKey().Window(topology.Tumbling(time.Hour)).Count("hourly", version).To(out)
+		top.From(textTopic("in")).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("hourly", version).To(out)
 		return top
 	}
 	d := streamtest.New(t, program(topology.Version(1)))

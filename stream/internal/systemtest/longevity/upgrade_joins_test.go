@@ -17,7 +17,7 @@ import (
 func joins() *topology.Topology {
 	t := topology.New()
 	placed, paid := t.From(orders), t.From(payments)
-	within := topology.Within(20 * time.Second)
+	within := topology.Within(20 * time.Second).Grace(0)
 	placed.LeftJoin("left", paid, within, func(o Order, how string, _ bool) string {
 		return fmt.Sprintf("left %d+%s", o.Cents, how)
 	}).To(reports)

@@ -274,7 +274,7 @@ func TestConversionSaysWhatWouldBeLost(t *testing.T) {
 	wantError(t, err, `the contents of store "counts"`, `the contents of store "final"`, `the past of store "clicks-by-user"`, "undo that")
 
 	resized := func(t *topology.Topology) {
-		publish("suppressed", t.From(clicks).GroupByKey().Window(topology.Tumbling(time.Hour)).Count("counts", topology.OnWindowClose()))
+		publish("suppressed", t.From(clicks).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0)).Count("counts", topology.OnWindowClose()))
 	}
 	wantError(t, runUntil(t, s.appConfig("suppressed"), resized, isReady), "the window changed")
 	_, err = admin.Reset(t.Context(), s.appConfig("suppressed"), admin.ResetOptions{})
@@ -354,7 +354,7 @@ func TestVersionInThePortApplies(t *testing.T) {
 	s := openRelease(t, "1363a66")
 	hourly := func(options ...topology.WindowOption) func(*topology.Topology) {
 		return func(t *topology.Topology) {
-			grouped := t.From(clicks).GroupByKey().Window(topology.Tumbling(time.Hour))
+			grouped := t.From(clicks).GroupByKey().Window(topology.Tumbling(time.Hour).Grace(0))
 			publish("suppressed", grouped.Count("counts", append(options, topology.OnWindowClose())...))
 		}
 	}

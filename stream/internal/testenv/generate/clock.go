@@ -211,7 +211,7 @@ func (c ClockCase) setTimers(in *stream, timerKey func(*record) string) *stream 
 // countWindows emits each sensor's final counts. It names the windows by their start before the given delay.
 func countWindows(in *stream, size, delay time.Duration, opts ...topology.WindowOption) *stream {
 	out := newOutput("counted")
-	counts := in.GroupByKey().Window(topology.Tumbling(size)).Count("counts", append(opts, topology.OnWindowClose())...)
+	counts := in.GroupByKey().Window(topology.Tumbling(size).Grace(0)).Count("counts", append(opts, topology.OnWindowClose())...)
 	return counts.Stream().Process(topology.Processor[topology.WindowedKey[string], int64]{
 		Outputs: []topology.ProcessorOutput{out},
 		Process: func(p *topology.ProcessorContext, r *topology.Record[topology.WindowedKey[string], int64]) error {

@@ -65,11 +65,11 @@ var correctedPrograms = map[string]func(top *topology.Topology, version int){
 	},
 	"expiring windows": func(top *topology.Topology, version int) {
 		const size = 20 * time.Millisecond
-		sample(top, "a", version).GroupByKey().Window(topology.Tumbling(size)).Reduce("rows", newer, topology.Retention(keptFor)).
+		sample(top, "a", version).GroupByKey().Window(topology.Tumbling(size).Grace(0)).Reduce("rows", newer, topology.Retention(keptFor)).
 			To(topology.NewTopic("out", serde.Windowed(serde.String, size), serde.String))
 	},
 	"new output of sessions": func(top *topology.Topology, version int) {
-		sessions := top.From(topic("a")).GroupByKey().Window(topology.Session(20*time.Millisecond)).Reduce("rows", newer, topology.Retention(keptFor))
+		sessions := top.From(topic("a")).GroupByKey().Window(topology.Session(20*time.Millisecond).Grace(0)).Reduce("rows", newer, topology.Retention(keptFor))
 		if version > 1 {
 			sessions.To(topology.NewTopic("out", serde.Session(serde.String), serde.String))
 		}

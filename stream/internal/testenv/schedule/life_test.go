@@ -27,7 +27,7 @@ func TestAddedOuterJoinInventsNoRecordsWithoutAPartner(t *testing.T) {
 		orders, payments := top.From(topic("orders")), top.From(topic("payments"))
 		orders.Merge(payments).To(topic("all"))
 		if added {
-			payments.LeftJoin("paid", orders, topology.Within(10*time.Millisecond), func(payment, _ string, _ bool) string { return payment },
+			payments.LeftJoin("paid", orders, topology.Within(10*time.Millisecond).Grace(0), func(payment, _ string, _ bool) string { return payment },
 				topology.Version(1).FromNow()).To(topic("out"))
 		}
 	})
@@ -53,7 +53,7 @@ func TestRebuildPassesARecordThatWaitsBeyondTheCut(t *testing.T) {
 			version = topology.Version(2)
 		}
 		payments := top.From(topic("payments"), topology.Disorder(10*time.Millisecond))
-		payments.Join("paid", top.From(topic("orders")), topology.Within(time.Second), func(payment, _ string) string { return payment }, version).To(topic("out"))
+		payments.Join("paid", top.From(topic("orders")), topology.Within(time.Second).Grace(0), func(payment, _ string) string { return payment }, version).To(topic("out"))
 	})
 	w := start(t, map[string]int32{"out": 1}, former)
 	w.Write("orders", 0, at(200, "a", "order"))
@@ -152,7 +152,9 @@ func TestRebuildKeepsOrderWhileThePreviousProgramLags(t *testing.T) {
 	type texts = *topology.Stream[string, string]
 	for name, previous := range map[string]func(texts){
 		"stateless": func(texts) {},
-		"windows":   func(in texts) { in.GroupBy("one", all).Window(topology.Tumbling(4 * time.Millisecond)).Count("n") },
+		"windows": func(in texts) {
+			in.GroupBy("one", all).Window(topology.Tumbling(4 * time.Millisecond).Grace(0)).Count("n")
+		},
 		"other order": func(in texts) {
 			in.Filter(func(v string) bool { return v < "k" }).GroupBy("one", all).Reduce("first", concatenate)
 		},

@@ -39,7 +39,7 @@ func keyOf(value string) string { return value[:1] }
 func pricesPerWindow(top *topology.Topology) {
 	prices := top.From(topic("prices")).SelectKey(keyOf).Repartition("prices-by-item").ToTable("prices")
 	priced := top.From(topic("orders")).SelectKey(keyOf).Repartition("by-item").JoinTable(prices, func(_, price string) string { return price })
-	counts := priced.GroupBy("by-price", strings.ToUpper).Window(topology.Tumbling(20*time.Millisecond)).Count("n", topology.OnWindowClose())
+	counts := priced.GroupBy("by-price", strings.ToUpper).Window(topology.Tumbling(20*time.Millisecond).Grace(0)).Count("n", topology.OnWindowClose())
 	counts.Stream().Map(func(k topology.WindowedKey[string], n int64) (string, string) {
 		return k.Key, fmt.Sprint(k.Key, " ", k.Start, " ", n)
 	}).To(topic("out"))

@@ -240,7 +240,7 @@ func TestResultOfAWindowMeetsOtherInputsAtItsTimestamp(t *testing.T) {
 	}}
 	for _, throughTable := range []bool{false, true} {
 		first := build(t, func(top *topology.Topology) {
-			last := top.From(topic("sales")).GroupByKey().Window(topology.Tumbling(100*time.Millisecond)).Last("last", topology.OnWindowClose()).DropWindow()
+			last := top.From(topic("sales")).GroupByKey().Window(topology.Tumbling(100*time.Millisecond).Grace(0)).Last("last", topology.OnWindowClose()).DropWindow()
 			if throughTable {
 				last = last.ToTable("latest").Stream()
 			}
