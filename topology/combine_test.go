@@ -210,10 +210,10 @@ func TestPartialAggregatesOfAFormerProgram(t *testing.T) {
 	}
 }
 
-// If the window has closed because a partition was idle, each record of a partial aggregate counts as dropped.
+// If a final window has closed because a partition was idle, each record of a partial aggregate counts as dropped.
 func TestPartialAggregateOfAClosedWindow(t *testing.T) {
 	top := topology.New()
-	top.From(words).GroupBy("initials", initial).Window(topology.Tumbling(time.Minute)).Count("n")
+	top.From(words).GroupBy("initials", initial).Window(topology.Tumbling(time.Minute)).Count("n", topology.OnWindowClose())
 	d := streamtest.New(t, top, streamtest.Partitions(2), streamtest.ManualCommit())
 	busy, idle := d.Input(words).Partition(0), d.Input(words).Partition(1)
 	busy.Send("", "ax", time.Unix(3600, 0))

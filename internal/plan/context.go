@@ -66,6 +66,11 @@ type Context interface {
 	Latest() Turn
 	// Watermark returns the watermark of a source. It is valid between records.
 	Watermark(source int) Watermark
+	// Firm returns a time that the stamps of a source's future records will reach even if idle partitions resume. The
+	// source's firm watermark is the lesser of this time and its watermark.
+	Firm(source int) int64
+	// Confirmed returns the latest [Progress.Confirmed].
+	Confirmed() int64
 	// StreamTime returns the greatest stamp time so far, or [NoTime]. It survives restarts.
 	StreamTime() int64
 	// Marks returns n times that the task checkpoints on behalf of operators without a store. Each starts at [NoTime]

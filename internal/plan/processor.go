@@ -20,6 +20,8 @@ type Processor interface {
 	EventTime(source int, r *Record) (time int64, ok bool)
 	// Watermark returns a sink's watermark as of the last Flush or Punctuate. It is valid only if [Sink.Feeds] is set.
 	Watermark(sink int) Watermark
+	// Firm is like Watermark, but returns the firm watermark, which never passes an idle partition.
+	Firm(sink int) int64
 	// SkipIdle advances the operators' watermarks past their idle sources, and reports whether any watermark moved.
 	// idle must describe a moment after the previous call.
 	SkipIdle(idle func(source int) bool) bool

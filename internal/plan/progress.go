@@ -10,6 +10,9 @@ type Progress struct {
 	Clock Clock
 	// Greatest is the greatest watermark that any task upstream, or of this sub-topology, has committed.
 	Greatest int64
+	// Confirmed is the greatest partition time that has been committed in any input upstream. Unlike a watermark, it
+	// ignores a record whose time no other record has confirmed.
+	Confirmed int64
 	// Snapshots counts the offset snapshots so far. Each snapshot starts after the previous one has finished.
 	Snapshots int64
 	// PauseMS is the longest expected wait for the next snapshot.
@@ -78,6 +81,8 @@ type InputProgress struct {
 type Writers struct {
 	// Watermark has the minimum time over the writers that aren't idle.
 	Watermark
+	// Firm is the minimum firm watermark over all writers, including the idle ones.
+	Firm int64
 	// Greatest is the maximum time over all writers. The watermark advances to it once the other writers are idle.
 	Greatest int64
 	// Slowest is the partition of the writer that holds back the watermark, or -1.
@@ -89,6 +94,8 @@ type OutputProgress struct {
 	// Watermark is the minimum committed watermark over the writers that aren't idle. Every earlier record is already
 	// in the topic, so the watermark holds for any record appended from now on.
 	Watermark int64
+	// Firm is the topic's [Writers.Firm].
+	Firm int64
 	// Complete is the wall time before which all writers have processed their input. It is known only for a sink with
 	// [Sink.HandsOver].
 	Complete int64

@@ -13,7 +13,7 @@ import (
 // If 64 is added, the [Stamp.Letter] comes directly before the rank:
 //
 //	stamp     | its Origin, 0 to 2 | Time minus the timestamp of the record | partition | offset | rank | path |
-//	watermark | 3                  | Time                                   | 0         | 0      |
+//	watermark | 3                  | Time                                   | firm lag  | 0      |
 //	partial   | 4                  | Time minus the timestamp of the record | records   | 0      |
 const HeaderTime = "leat.time"
 
@@ -96,9 +96,15 @@ func PartialOf(r *Record) int64 {
 }
 
 // WatermarkHeaders returns the headers for a watermark record. The record promises that all later records in its
-// partition have a stamp time of at least time, whichever task writes them.
-func WatermarkHeaders(time int64) []Header {
-	return []Header{{Key: HeaderTime, Value: appendTimeHeader(nil, kindWatermark, time, 0, 0)}}
+// partition have a stamp time of at least time, whichever task writes them. firm is the firm watermark.
+func WatermarkHeaders(time, firm int64) []Header {
+	return []Header{{Key: HeaderTime, Value: appendTimeHeader(nil, kindWatermark, time, time-firm, 0)}}
+}
+
+// FirmOf returns the firm watermark in a watermark record.
+func FirmOf(watermark *Record) int64 {
+	h, _ := parseTimeHeader(watermark)
+	return h.time - h.partitionOrCount
 }
 
 // GapHeaders returns the headers for a gap record, which is a watermark record that promises nothing. It says that the

@@ -1,7 +1,11 @@
 // Package baretask helps tests and benchmarks to run operators without an app.
 package baretask
 
-import "github.com/leatlog/leat/internal/plan"
+import (
+	"math"
+
+	"github.com/leatlog/leat/internal/plan"
+)
 
 // Context supplies the methods of [plan.Context] for a task that is the only one, and has never been deployed again.
 // Embed it, and add the methods for records, time, calls and stores.
@@ -21,6 +25,8 @@ func (Context) Deployment() *plan.Deployment             { return &plan.Deployme
 func (Context) Began(string) (int64, bool)               { return 0, false }
 func (Context) ExpiredUntil(string) int64                { return plan.NoTime }
 func (Context) CommittedTurn(_, _ []int) plan.Turn       { return plan.Turn{Time: plan.NoTime} }
+func (Context) Firm(int) int64                           { return math.MaxInt64 }
+func (Context) Confirmed() int64                         { return 0 }
 func (Context) NoteTime(int64)                           {}
 func (Context) HasBackfill(string) bool                  { return false }
 func (Context) IsRebuild() bool                          { return false }

@@ -77,9 +77,9 @@ func (i *Instance) Bound(store string, to plan.Bounds) {
 	}
 }
 
-// AddClock registers the variable that holds a node's event time, so that [Instance.Closed] can report which of the
+// AddClock registers the function that returns a node's event time, so that [Instance.Closed] can report which of the
 // node's windows have closed.
-func (i *Instance) AddClock(n *graph.Node, time *int64) {
+func (i *Instance) AddClock(n *graph.Node, time func() int64) {
 	isInnerJoin := n.Emits != prop.Rows && !n.Final() // it emits nothing when a window closes, so it needs no tracking
 	if n.Windows != nil && n.Past == prop.InWindows && !isInnerJoin {
 		i.nodes.byID[n.ID].clock = time
@@ -99,9 +99,11 @@ func (i *Instance) Closed(committed func(store string) int64, tell func(store st
 		if n.clock == nil {
 			continue
 		}
-		end := n.Windows.LastEnd(*n.clock - n.Windows.GraceMS)
+		end := n.Windows.LastEnd(n.clock() - n.Windows.GraceMS)
 		if emitted := committed(n.Store.Name); n.Final() && n.Windows.LastEnd(emitted) == end {
 			end = emitted
+		} else if !n.Final() { // after a restart, its clock can be behind the watermark that it had reached
+			end = max(end, n.Windows.LastEnd(emitted))
 		}
 		if end != plan.NoTime {
 			tell(n.Store.Name, end)

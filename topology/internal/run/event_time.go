@@ -19,6 +19,8 @@ type stage struct {
 	from   []*stage
 	in     watermark.Minimum
 	out    plan.Watermark
+	// firm is the firm watermark that goes with out.
+	firm int64
 	// origin is the stage's only upstream source, or -1 if there are several. Only a stage with several sources can have
 	// both idle and active inputs.
 	origin int
@@ -46,6 +48,8 @@ type EventTime struct {
 	deployment *plan.Deployment
 	// InputBusy is the Busy flag of the input watermark, for the operator that is being punctuated or flushed.
 	InputBusy bool
+	// firm is the firm watermark of that operator's input, until [EventTime.HoldFirm] lowers it.
+	firm int64
 	// stages is in topological order. whole is the stage that drives timers. It follows the sources that the task merges,
 	// or all sources if the task merges none.
 	stages []*stage
@@ -75,6 +79,7 @@ func (e *EventTime) Rank(n *graph.Node) int32 { return e.deployment.Rank(n.Rank)
 func (e *EventTime) connect(all nodes, part *graph.SubTopology, sinks map[int]int) {
 	add := func(source int, from []*stage) *stage {
 		s := &stage{source: source, from: from, in: watermark.NewMinimum(plan.NoTime, len(from)), out: plan.Watermark{Time: plan.NoTime}}
+		s.firm = plan.NoTime
 		s.origin = source
 		if len(from) > 0 && !slices.ContainsFunc(from, func(f *stage) bool { return f.origin != from[0].origin }) {
 			s.origin = from[0].origin
@@ -138,9 +143,12 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 	for _, s := range e.stages {
 		if s.source >= 0 {
 			s.out = e.ctx.Watermark(s.source)
+			s.firm = min(s.out.Time, e.ctx.Firm(s.source))
 			continue
 		}
+		firm := int64(math.MaxInt64)
 		for part, from := range s.from {
+			firm = min(firm, from.firm)
 			w := from.out
 			if !s.takesDue {
 				w.Due = 0
@@ -157,6 +165,7 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 			}
 		}
 		e.InputBusy = w.Busy
+		e.firm = min(firm, w.Time)
 		for _, t := range s.timed {
 			t.Follow(w.Time)
 		}
@@ -180,8 +189,22 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 			}
 		}
 		s.out = plan.Watermark{Time: max(s.out.Time, w.Time), Busy: w.Busy || expects, Expects: expects, Due: due}
+		s.firm = max(s.firm, min(e.firm, w.Time))
 	}
 	return nil
+}
+
+// Firm returns the firm watermark of an operator's input. It is valid in [Timed.Follow].
+func (e *EventTime) Firm() int64 { return e.firm }
+
+// HoldFirm keeps the firm watermark of an operator's output from passing a time. An operator calls it in [Timed.Hold] if it
+// may hold a record that is behind the watermark that it returns.
+func (e *EventTime) HoldFirm(time int64) { e.firm = min(e.firm, time) }
+
+// Awaited returns the earliest stamp time that an operator without final results must still expect, given its watermark w.
+// It is valid in [Timed.Follow].
+func (e *EventTime) Awaited(w int64) int64 {
+	return watermark.Awaited(w, e.firm, e.ctx.Confirmed())
 }
 
 // skipIdle stops idle sources from holding back the watermark, and reports whether any watermark advanced.

@@ -28,7 +28,7 @@ type node struct {
 	rows RowSource
 	// bounds and clock are nil unless the operator follows event time, see bounds.go.
 	bounds *Bounds
-	clock  *int64
+	clock  func() int64
 	// expiry is nil unless the operator is a table whose rows expire by event time.
 	expiry *ExpiryPosition
 	// stages lists the nearest watermark stages at or upstream of this node.

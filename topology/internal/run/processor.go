@@ -38,6 +38,9 @@ func (i *Instance) Watermark(sink int) plan.Watermark {
 	return w
 }
 
+// Firm implements plan.Processor.
+func (i *Instance) Firm(sink int) int64 { return i.Time.written[sink].firm }
+
 // SkipIdle implements plan.Processor.
 func (i *Instance) SkipIdle(idle func(source int) bool) bool { return i.Time.skipIdle(idle) }
 

@@ -55,7 +55,7 @@ type Task struct {
 	// Rewound is set when a reset or a restore takes a rollup back in time. It is the greatest event time for which
 	// the app had already written results, or [RewoundUnknown]. The task clears it when it reaches that time.
 	Rewound int64 `cbor:"5,keyasint,omitzero" unit:"time"`
-	// Promises holds the watermarks of the topics that the task writes, and possibly [ClockTimers] and [HeldResults].
+	// Promises holds the watermarks of the topics that the task writes, and possibly [Firm], [ClockTimers] and [HeldResults].
 	Promises Promises `cbor:"6,keyasint,omitzero"`
 	// Graces is the [plan.SubTopology.Graces] checksum of the program that committed. Watermarks depend on grace
 	// periods, so a program with a different checksum must ignore Promises and [Input.Writers].

@@ -72,6 +72,18 @@ func (p Promises) For(topic string) (plan.Watermark, bool) {
 	return plan.Watermark{Time: plan.NoTime}, false
 }
 
+// Firm is the name of an entry in [Promises], and can't be a topic's. It exists only while the task's watermark for some
+// repartition topic has passed an idle partition. The entry's Time is the least firm watermark among such topics.
+const Firm = "@firm"
+
+// FirmAt returns the firm watermark that goes with the time of one of the task's watermarks.
+func (p Promises) FirmAt(watermark int64) int64 {
+	if entry, found := p.For(Firm); found {
+		return min(watermark, entry.Time)
+	}
+	return watermark
+}
+
 // ClosedWindows has an entry for each of a task's stores that has closed a window.
 type ClosedWindows []ClosedWindow
 

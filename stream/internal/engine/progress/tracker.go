@@ -221,7 +221,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	for i, s := range t.sub.Sinks {
 		if len(s.Feeds) > 0 {
 			w := idle.writers(s.FullName(t.app))
-			t.progress.Outputs[i] = plan.OutputProgress{Watermark: w.Time, Complete: w.complete}
+			t.progress.Outputs[i] = plan.OutputProgress{Watermark: w.Time, Firm: w.Firm, Complete: w.complete}
 		}
 	}
 	for _, w := range t.written {
@@ -230,6 +230,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	if snapshot.fedUntil(slices.Concat(t.all, t.beforeClock)...) == 0 { // an input is down, so the clock's idle times restart as they do after Fail
 		t.available = 0
 	}
+	t.progress.Confirmed = snapshot.confirmed(t.all)
 	t.progress.Snapshots++
 	t.progress.Inputs = inputs
 	t.progress.Ended = t.Ended

@@ -40,7 +40,7 @@ func (t *Tracker) follow(topic string) {
 	if t.written[topic] != nil {
 		return
 	}
-	w := &written{Writers: plan.Writers{Watermark: plan.Watermark{Time: plan.NoTime}}}
+	w := &written{Writers: plan.Writers{Watermark: plan.Watermark{Time: plan.NoTime}, Firm: plan.NoTime}}
 	t.written[topic] = w
 	for _, id := range t.plan.FlowOrder() {
 		sub := &t.plan.SubTopologies[id]
@@ -75,6 +75,7 @@ func (d idleness) writers(topic string) *written {
 	}
 	w.snapshot = d.snapshot
 	var promised []plan.Watermark
+	firm := int64(math.MaxInt64)
 	for _, sub := range w.subs {
 		tasks := 0
 		for _, feed := range sub.feeds {
@@ -82,8 +83,11 @@ func (d idleness) writers(topic string) *written {
 		}
 		own := d.snapshot.Promised(topic, sub.sources, tasks)
 		d.revoke(own, sub)
-		for i := range own { // a timer on the clock holds a result like any other, so idleness must not carry the watermark past it
-			timers, _ := d.snapshot.latestTask(sub.sources, i).Promises.For(checkpoint.ClockTimers)
+		for i := range own {
+			latest := d.snapshot.latestTask(sub.sources, i).Promises
+			firm = min(firm, latest.FirmAt(own[i].Time))
+			// A timer on the clock holds a result like any other, so idleness must not carry the watermark past it.
+			timers, _ := latest.For(checkpoint.ClockTimers)
 			own[i].Due = plan.EarlierDue(own[i].Due, timers.Due)
 		}
 		for i := range min(len(own), len(promised)) {
@@ -92,6 +96,7 @@ func (d idleness) writers(topic string) *written {
 		promised = append(promised, own[min(len(own), len(promised)):]...)
 	}
 	w.combine(promised, d.idleWriters(w, len(promised)))
+	w.Firm = max(w.Firm, min(firm, w.Time))
 	if w.handsOver {
 		w.proveComplete(d.snapshot)
 	}
@@ -170,7 +175,7 @@ func (w *written) combine(writers []plan.Watermark, idle []bool) {
 		active = min(active, all.Due-1)
 	}
 	all.Time = max(all.Time, active, w.Time)
-	w.Writers = plan.Writers{Watermark: all, Greatest: plan.NoTime, Slowest: -1}
+	w.Writers = plan.Writers{Watermark: all, Firm: w.Firm, Greatest: plan.NoTime, Slowest: -1}
 	w.idle = !slices.Contains(idle, false)
 	for i, writer := range writers {
 		w.remembered[i] = writer.Time
@@ -179,6 +184,18 @@ func (w *written) combine(writers []plan.Watermark, idle []bool) {
 			w.Slowest = int32(i)
 		}
 	}
+}
+
+// confirmed returns the greatest partition time that is committed in some stages' input topics.
+func (s *Snapshot) confirmed(stages [][]string) (time int64) {
+	for _, topic := range slices.Concat(stages...) {
+		for i := range s.Topics[topic] {
+			if clock := s.Topics[topic][i].Checkpoint.Input.Clock; clock != nil {
+				time = max(time, clock.Time.Time)
+			}
+		}
+	}
+	return time
 }
 
 // underWay returns the topic's watermark for use further downstream. The result is marked busy as long as the

@@ -45,6 +45,8 @@ type input interface {
 
 	// watermark returns the watermark of the unprocessed records. An input topic stops advancing it at the horizon.
 	watermark(horizon int64) plan.Watermark
+	// firm implements [plan.Context.Firm].
+	firm() int64
 	// observe applies what the latest offset snapshot says about the source. It reports whether the watermark may
 	// have changed.
 	observe(p *plan.InputProgress) bool

@@ -35,7 +35,7 @@ type writersUpdate struct {
 }
 
 func openRepartition(p *partition, saved *checkpoint.Input) input {
-	writers := plan.Writers{Watermark: saved.Applied(), Greatest: plan.NoTime, Slowest: noWriter}
+	writers := plan.Writers{Watermark: saved.Applied(), Firm: plan.NoTime, Greatest: plan.NoTime, Slowest: noWriter}
 	clock := &writersClock{partition: p, writers: writers}
 	// Use a sorter if the checkpoint has one, even if a deploy has removed the need for order. Only the sorter knows
 	// which records are already processed.
@@ -72,7 +72,7 @@ func (c *writersClock) followWriters(p *plan.InputProgress, notBefore int64) boo
 	if !c.spec.Timed {
 		return false
 	}
-	before := c.writersWatermark()
+	before, firmBefore := c.writersWatermark(), c.firm()
 	if c.pending != nil {
 		c.tryApply(*c.pending)
 	}
@@ -83,7 +83,7 @@ func (c *writersClock) followWriters(p *plan.InputProgress, notBefore int64) boo
 			c.pending = new(latest)
 		}
 	}
-	return c.writersWatermark() != before
+	return c.writersWatermark() != before || c.firm() != firmBefore
 }
 
 func (c *writersClock) tryApply(update writersUpdate) bool {
@@ -92,6 +92,7 @@ func (c *writersClock) tryApply(update writersUpdate) bool {
 	}
 	// Never move the watermark back. Another process or an earlier run may already have advanced it past idle writers.
 	update.writers.Time = max(update.writers.Time, c.writers.Time)
+	update.writers.Firm = max(update.writers.Firm, c.writers.Firm)
 	c.writers = update.writers
 	c.pending = nil
 	return true
@@ -108,6 +109,7 @@ func (c *writersClock) readWatermarkRecord() bool {
 		c.host.noticeGap()
 	}
 	c.writers.Time = max(c.writers.Time, time)
+	c.writers.Firm = max(c.writers.Firm, plan.FirmOf(&c.buffer.records[0]))
 	c.buffer.skip(1)
 	c.host.markDirty()
 	return true

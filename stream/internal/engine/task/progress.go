@@ -14,6 +14,8 @@ type snapshots struct {
 	// count is the number of snapshots so far, and pauseMS is the longest expected wait for the next one.
 	count   int64
 	pauseMS int64
+	// confirmed is the latest [plan.Progress.Confirmed].
+	confirmed int64
 	// coveredIdleStep is set if the last snapshot's end offsets included everything that the task had fetched when it
 	// last skipped idle partitions. The next snapshot is then recent enough to skip them again; see [Task.stepPastIdle].
 	coveredIdleStep bool
@@ -32,6 +34,7 @@ func (t *Task) followProgress() error {
 	isNew := p.Snapshots != t.snapshots.count
 	t.snapshots.count = p.Snapshots
 	t.snapshots.pauseMS = p.PauseMS
+	t.snapshots.confirmed = p.Confirmed
 
 	if p.Horizon > t.drain.horizon {
 		t.drain.horizon = p.Horizon

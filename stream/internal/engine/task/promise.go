@@ -38,6 +38,9 @@ func (t *Task) promises() (all checkpoint.Promises) {
 			all = all.With(t.sinks[i].topic, t.promise(i))
 		}
 	}
+	if firm := t.firmPromise(); firm != allFirm {
+		all = all.With(checkpoint.Firm, plan.Watermark{Time: firm})
+	}
 	if due := t.clockDue(); due != 0 {
 		all = all.With(checkpoint.ClockTimers, plan.Watermark{Due: due})
 	}
@@ -166,6 +169,9 @@ func (t *Task) urgencyOfPromises() urgency {
 		return atOnce
 	}
 	result := withNextCommit
+	if t.firmPromise() != t.committed.Promises.FirmAt(allFirm) {
+		result = afterPause
+	}
 	for i := range t.sinks {
 		if !t.sinks[i].promises {
 			continue

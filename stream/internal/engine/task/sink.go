@@ -97,7 +97,7 @@ func (s *sink) writeWatermarkIfDue(partition int32, n int) error {
 		return nil
 	}
 	s.sinceWatermarkRecord = 0
-	return s.out.Append(partition, time, nil, nil, plan.WatermarkHeaders(time))
+	return s.out.Append(partition, time, nil, nil, plan.WatermarkHeaders(time, s.progress.Firm))
 }
 
 // observe takes the latest progress of the topic. traffic is the number of records that the task has read and written.

@@ -54,6 +54,7 @@ func (s *script) Process(source int, records []plan.Record) (int, error) {
 func (s *script) EventTime(_ int, r *plan.Record) (int64, bool)  { return r.Timestamp, true }
 func (s *script) Watermark(int) plan.Watermark                   { return plan.Watermark{} }
 func (s *script) Holding() ([]string, error)                     { return nil, nil }
+func (s *script) Firm(int) int64                                 { return 0 }
 func (s *script) Due() int64                                     { return 0 }
 func (s *script) ClockDue() int64                                { return 0 }
 func (s *script) Closed(func(string) int64, func(string, int64)) {}

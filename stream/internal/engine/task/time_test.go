@@ -216,7 +216,7 @@ func TestHeadersPassARepartition(t *testing.T) {
 	top := topology.New()
 	top.From(topic("events")).Repartition("plain").Repartition("sorted").Distinct("seen", ms).Repartition("last").To(topic("out"))
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
-	headers := plan.WatermarkHeaders(5)
+	headers := plan.WatermarkHeaders(5, 5)
 	w.write(partition{"events", 0}, plan.Record{Timestamp: 1, Headers: headers})
 	w.write(partition{"events", 0}, plan.Record{Timestamp: 1})
 	w.settle(time.Second)

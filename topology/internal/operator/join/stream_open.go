@@ -29,8 +29,12 @@ func (j *streamJoiner[K, A, B, R]) Open() error {
 		}
 	}
 	j.firstKept = j.cache.Clock.Cutoff() + 1
-	read := 0
-	for from := []byte(nil); ; {
+	var from []byte
+	if outdated := j.cache.Clock.Outdated(); outdated >= j.firstKept { // the rows in between are only for idle partitions
+		j.listedFrom = outdated + 1
+		from = statekey.WindowKey(nil, j.listedFrom, nil)
+	}
+	for read := 0; ; {
 		err := stores.EachRow(j.cache.I, j.cache.Operator, j.cache.Store, from, j.cache.Clock.Key, func(key, stored []byte) error {
 			start, _, _ := statekey.SplitWindowKey(key)
 			if len(j.cache.Pages) == 0 || j.cache.Pages[len(j.cache.Pages)-1].Start != start {

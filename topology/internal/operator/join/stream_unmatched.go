@@ -222,6 +222,9 @@ func (j *streamJoiner[K, A, B, R]) Follow(watermark int64) {
 	if closes, err := j.ClosesAt(); err == nil { // the next punctuation will report an error
 		j.cache.Clock.SkipTo(min(j.cache.Clock.TimeAt(watermark), closes-1))
 	}
+	if j.unmatched == nil {
+		j.cache.Clock.FollowIdle(watermark)
+	}
 }
 
 // Hold implements run.Timed.

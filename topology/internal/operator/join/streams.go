@@ -65,6 +65,8 @@ type streamJoiner[K, A, B, R any] struct {
 	// overflow locates the last row of each key that has several rows in a bucket, as an offset in milliseconds from the
 	// first row.
 	overflow map[fullKey]int64
+	// listedFrom is the start from which every stored row has a page. An inner join keeps earlier rows for idle partitions.
+	listedFrom int64
 	// unmatched is nil in an inner join.
 	unmatched *unmatchedIndex
 	// pendingDrops counts the records that will be dropped unless they find a partner, as in an inner join. It is keyed
@@ -138,6 +140,8 @@ func (spec *StreamJoin[K, A, B, R]) Compile(i *run.Instance, n *graph.Node) any 
 		j.unmatched = j.newIndex()
 		i.Timers.Add(j, n, 0)
 		i.AddRowSource(n, j)
+	} else {
+		j.cache.Clock.KeepForIdle()
 	}
 	return run.Ports{
 		run.Sink[K, A](func(r *run.Record[K, A]) error { return processJoin(j, &j.first, r) }),
@@ -152,7 +156,7 @@ func (j *streamJoiner[K, A, B, R]) deadline(timestamp int64, isSecond bool) int6
 
 // isClosed reports whether the join has stopped waiting for a record's partners.
 func (j *streamJoiner[K, A, B, R]) isClosed(timestamp int64, isSecond bool) bool {
-	return j.deadline(timestamp, isSecond) < j.cache.Clock.Time || j.history.wasClosed(timestamp, isSecond)
+	return j.cache.Clock.HasClosed(j.deadline(timestamp, isSecond)+1) || j.history.wasClosed(timestamp, isSecond)
 }
 
 func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[K, A, B, X, Y, R], r *run.Record[K, X]) error {
@@ -162,8 +166,7 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if formerly := r.Time.UnixMilli() + j.former.GraceMS + 1; !late && r.Time.UnixMilli() < j.former.Closed && j.cache.Clock.Lag.Reached(formerly) {
 		late, closes = true, formerly
 	}
-	// Even a record that isn't late can miss its partners: if its partition was idle, the watermark has advanced without
-	// it.
+	// Even a record that isn't late can miss its partners, if the join has stopped waiting for its idle partition.
 	pastDeadline := j.isClosed(r.Time.UnixMilli(), s.second)
 	switch {
 	case s.in.NoValue(r):
@@ -193,6 +196,9 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 	if err != nil {
 		return s.in.Handle(run.Wrap("value", err), r)
 	}
+	if err := j.relistAround(r.Time.UnixMilli(), s.before, s.after); err != nil {
+		return err
+	}
 	// Mark the pairs as the join's results, so that downstream operators allow for the join's lag when they judge lateness.
 	// Other readers of this stream must still see the original stamp.
 	stamp := i.Stamp
@@ -213,6 +219,16 @@ func processJoin[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSide[
 		record.decoded = true
 	}
 	return keepForPartners(j, s, record)
+}
+
+// relistAround restores the pages that a record from an idle partition needs: those of its own bucket, and of its partners'.
+func (j *streamJoiner[K, A, B, R]) relistAround(timestamp, before, after int64) error {
+	earliest := max(0, timestamp-max(0, before))
+	if earliest-j.bucket >= j.listedFrom {
+		return nil
+	}
+	latest := timestamp + max(0, after)
+	return j.cache.Relist(earliest/j.bucket*j.bucket, min(j.listedFrom, (latest/j.bucket+1)*j.bucket))
 }
 
 // keepForPartners adds a record of the current key to its row. If the record has no partner yet, it starts to wait for one.
@@ -391,14 +407,20 @@ func emitUnmatched[K, A, B, X, Y, R any](j *streamJoiner[K, A, B, R], s *joinSid
 	return j.next.Send(&j.out)
 }
 
-// hasExpired reports whether the rows stored under start are too old to match any more records, and no correction needs them.
+// hasExpired reports whether the rows stored under start are too old for all but an idle partition's records, and no correction needs them.
 func (j *streamJoiner[K, A, B, R]) hasExpired(start int64) bool {
-	return start+j.bucket-1+j.span < j.cache.Clock.Time && start <= j.cache.Clock.Cutoff()
+	return start+j.bucket-1+j.span < j.cache.Clock.Time && start <= j.cache.Clock.Outdated()
 }
 
 func (j *streamJoiner[K, A, B, R]) Flush() error {
 	for len(j.cache.Pages) > 0 && j.hasExpired(j.cache.Pages[0].Start) {
 		start := j.cache.Pages[0].Start
+		if isKept := start > j.cache.Clock.Cutoff(); isKept {
+			if err := j.cache.FlushEntries(nil); err != nil {
+				return err
+			}
+			j.listedFrom = max(j.listedFrom, start+1)
+		}
 		for range j.pendingDrops[start] {
 			j.cache.I.Ctx.Dropped(j.node.Name, plan.DropUnmatched, nil)
 		}

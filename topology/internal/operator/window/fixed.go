@@ -16,7 +16,7 @@ type windowedAggregation struct {
 	*fold
 	cache       stores.WindowCache
 	size, grace int64
-	// watermark is the input's event time. The clock lags it while closed windows are waiting to be emitted.
+	// watermark is the clock's target. The clock lags it while closed windows are waiting to be emitted.
 	watermark int64
 	// emitted counts the results of the current call to closeSome, which stops at closedAtOnce.
 	emitted int
@@ -160,7 +160,7 @@ func (a *windowedAggregation) failed(err error) error {
 
 // Follow implements run.Timed.
 func (a *windowedAggregation) Follow(watermark int64) {
-	a.watermark = a.cache.Clock.TimeAt(watermark)
+	a.watermark = a.cache.Clock.Target(watermark)
 	if !a.onClose {
 		a.cache.Clock.SkipTo(a.watermark)
 	}

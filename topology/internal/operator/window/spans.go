@@ -123,7 +123,7 @@ func (s *spans) lateAt(timestamp int64) int64 { return timestamp + s.windows.Gra
 
 // Follow implements run.Timed.
 func (s *spans) Follow(watermark int64) {
-	s.watermark = s.clock.TimeAt(watermark)
+	s.watermark = s.clock.Target(watermark)
 	s.catchUp()
 }
 

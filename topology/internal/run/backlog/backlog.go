@@ -28,13 +28,15 @@ type Backlog[K, V any] struct {
 	memory, share int
 	buf, keyBuf   []byte
 	parsed        Row
-	// watermark is the input watermark.
-	watermark int64
+	// watermark and firm are the input's watermark and firm watermark.
+	watermark, firm int64
 }
 
 // Waiter is a record in a backlog.
 type Waiter struct {
 	Arrival
+	// firm is the firm watermark at the record's arrival. It isn't stored, so it is plan.NoTime after a restart.
+	firm     int64
 	sequence uint64
 	keyed    bool
 	Raw      string // the bytes of the key
@@ -55,7 +57,7 @@ func New[K, V any](i *run.Instance, n *graph.Node, spec run.Input[K, V]) *Backlo
 	return &Backlog[K, V]{
 		In: run.NewInlet(i, n, run.Erase(spec)), spec: spec,
 		storeName: n.Store.Name, store: i.Ctx.Store(n.Store.Name),
-		Queues: map[string]waitQueue{}, share: i.CacheShare(), watermark: plan.NoTime,
+		Queues: map[string]waitQueue{}, share: i.CacheShare(), watermark: plan.NoTime, firm: plan.NoTime,
 	}
 }
 
@@ -82,7 +84,7 @@ func (b *Backlog[K, V]) Add(r *run.Record[K, V]) (w *Waiter, err error) {
 }
 
 func (b *Backlog[K, V]) enqueue(sequence uint64, r *Row) *Waiter {
-	w := &Waiter{Arrival: r.Arrival, sequence: sequence, keyed: r.Record.Key != nil, Raw: string(r.Record.Key)}
+	w := &Waiter{Arrival: r.Arrival, firm: b.firm, sequence: sequence, keyed: r.Record.Key != nil, Raw: string(r.Record.Key)}
 	w.element = b.All.PushBack(w)
 	if !w.keyed {
 		return w
@@ -97,12 +99,17 @@ func (b *Backlog[K, V]) enqueue(sequence uint64, r *Row) *Waiter {
 }
 
 // Follow implements [run.Timed].
-func (b *Backlog[K, V]) Follow(watermark int64) { b.watermark = watermark }
+func (b *Backlog[K, V]) Follow(watermark int64) {
+	b.watermark = watermark
+	b.firm = b.In.I.Time.Firm()
+}
 
-// Hold implements [run.Timed]. The watermark stays where it was when the oldest record arrived.
+// Hold implements [run.Timed]. The watermarks stay where they were when the oldest record arrived.
 func (b *Backlog[K, V]) Hold(w plan.Watermark) plan.Watermark {
 	if oldest := b.All.Front(); oldest != nil {
-		return plan.Watermark{Time: min(w.Time, oldest.Value.(*Waiter).watermark), Busy: true}
+		waiter := oldest.Value.(*Waiter)
+		b.In.I.Time.HoldFirm(waiter.firm)
+		return plan.Watermark{Time: min(w.Time, waiter.watermark), Busy: true}
 	}
 	return w
 }

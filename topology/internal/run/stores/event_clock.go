@@ -28,6 +28,8 @@ const ClockRowStart = -1
 // the clock stands still until the watermark catches up. With no grace it is 12:09, and the watermark closes the
 // remaining window as usual.
 //
+// An aggregation that emits updates has promised nothing final, so its clock waits for idle partitions; see [EventClock.Target].
+//
 // The row's changelog record has [EventClock.FirstKept] as its timestamp, which tells restores and watches which windows are gone.
 type EventClock struct {
 	// Lag converts turns to this clock's time, and Bounds does the same for watermarks.
@@ -48,6 +50,11 @@ type EventClock struct {
 	// Rows expire once they are older than Retention in event time. Step is the time between the starts of fixed windows,
 	// and 0 for other rows.
 	Retention, Step int64
+	// passed is the time to which the watermark has taken an aggregation that emits updates. It is ahead of Time while an idle
+	// partition lags.
+	passed int64
+	// awaited limits the time by which rows expire, see [EventClock.KeepForIdle].
+	awaited int64
 	// deletedBefore is the bound of the last deletion.
 	deletedBefore int64
 	// BehindClock is set if an upstream operator can emit records in response to wall time. IdleLimit must then wait for
@@ -65,6 +72,8 @@ func NewEventClock(i *run.Instance, n *graph.Node, store plan.Store, key []byte)
 	c.Actual = -1
 	c.storedActual = -1
 	c.cutoff = -1
+	c.passed = -1
+	c.awaited = run.Never
 	if n.Windows != nil {
 		c.grace = n.Windows.GraceMS
 	}
@@ -89,7 +98,7 @@ func ReadClockRow(store plan.Store, key []byte) (_ statekey.ClockRow, found bool
 
 // Open reads the row.
 func (c *EventClock) Open() error {
-	c.i.AddClock(c.node, &c.Time)
+	c.i.AddClock(c.node, c.reached)
 	row, found, err := ReadClockRow(c.store, c.Key)
 	if !found {
 		return run.Broken(c.i, c.node.Name, err)
@@ -107,11 +116,13 @@ func (c *EventClock) Open() error {
 // The cutoff stands still while the store has a backfill. If a window expired before the backfill reached it, the output
 // would keep an outdated row for that window forever. If the store keeps closed windows for an output, only Flush moves
 // the cutoff. In a rebuild, it follows the serving program's time, because the corrections may need all later rows.
-func (c *EventClock) Cutoff() int64 {
+func (c *EventClock) Cutoff() int64 { return c.cutoffAt(min(c.Actual, c.awaited)) }
+
+func (c *EventClock) cutoffAt(time int64) int64 {
 	if c.node.KeepsClosed || c.i.HasBackfill(c.node) {
 		return c.cutoff
 	}
-	return max(c.cutoff, c.Limit(c.Actual)-c.Retention)
+	return max(c.cutoff, c.Limit(time)-c.Retention)
 }
 
 // FirstKept returns the time before which the store's rows are deleted. It follows the cutoff in steps, so that
@@ -206,10 +217,10 @@ func (c *EventClock) SkipTo(time int64) {
 }
 
 // Missed reports whether the window that closes at the given time has closed, even though the current record isn't
-// late for it. This happens only if the window closed while the record's partition was idle, if the record has missed
+// late for it. This happens only if the operator has stopped waiting for the record's idle partition, if the record has missed
 // its turn in an ordered task, or if it is being redriven.
 func (c *EventClock) Missed(closes int64) bool {
-	return closes <= c.Time && (!c.Reached(closes) || c.i.Stamp.Redriven)
+	return c.HasClosed(closes) && (!c.Reached(closes) || c.i.Stamp.Redriven)
 }
 
 // CountMissed counts a record that was processed, but arrived after some of its results were final. See
@@ -229,8 +240,8 @@ func (c *EventClock) Closing(closes int64, key string, numbers ...int64) plan.St
 // the clock's time.
 func (c *EventClock) Hold(w int64) int64 {
 	switch reached := c.At(w); {
-	case c.Time < reached: // some due windows haven't been emitted yet, so hold the watermark back
-		return c.When(c.Time+1) - 1
+	case c.reached() < reached: // some due windows haven't been emitted yet, so hold the watermark back
+		return c.When(c.reached()+1) - 1
 	case c.Actual > reached && c.node.Clock == prop.ClockWhenIdle:
 		return c.When(c.Actual)
 	}
@@ -239,7 +250,8 @@ func (c *EventClock) Hold(w int64) int64 {
 
 // Flush writes the clock row. It warns if event time is more than an hour ahead of wall time.
 func (c *EventClock) Flush() error {
-	if c.Actual == c.storedActual {
+	idleHasCaughtUp := c.awaited != run.Never && c.Cutoff() != c.cutoff
+	if c.Actual == c.storedActual && !idleHasCaughtUp {
 		return nil
 	}
 	if limit := c.i.Ctx.WallTime() + time.Hour.Milliseconds(); c.Actual > limit && c.storedActual <= limit {

@@ -102,6 +102,26 @@ func (c *WindowCache) list() error {
 	return err
 }
 
+// Relist restores the dropped pages of the stored windows that start at from or later, and before to.
+func (c *WindowCache) Relist(from, to int64) error {
+	end := statekey.WindowKey(nil, to, nil)
+	for from < to {
+		start := to
+		err := c.Store.Scan(statekey.WindowKey(nil, from, nil), end, false, func(key, _ []byte) bool {
+			start, _, _ = statekey.SplitWindowKey(key)
+			return false
+		})
+		if err != nil || start == to {
+			return c.Broken(err)
+		}
+		if index, found := slices.BinarySearchFunc(c.Pages, start, PageOrder); !found {
+			c.Pages = slices.Insert(c.Pages, index, NewPage(start, false))
+		}
+		from = start + 1
+	}
+	return nil
+}
+
 // Settle writes an entry if it is dirty, and returns its row, or nil if it has none. The row is valid until the next call.
 func (c *WindowCache) Settle(e *Entry) (row []byte, err error) {
 	switch {
