@@ -142,24 +142,22 @@ func MovesTime[V any](f func(V) bool) SourceOption {
 	return option(func(s *options) { s.movesTime = run.EraseFunc(f) })
 }
 
-// TimeGuards configures two checks that detect producers with a wrong clock. A suspicious record is processed and
-// reported, but doesn't advance its partition's event time, so it can't make other records late.
+// TimeGuards configures two checks that keep a producer with a wrong clock from making other records late.
 //
-//   - ahead limits how far a record's event time may exceed its Kafka timestamp. The default is one hour.
-//   - jump limits how far a single record may advance its partition's time. A larger jump takes effect only when the
-//     next record confirms it. The default is 31 days.
+//   - ahead limits how far a record's event time may exceed its Kafka timestamp. A record beyond the limit is processed and
+//     reported, but doesn't advance its partition's time. The default is one hour.
+//   - jump limits how far a single record may advance its partition's time. A larger step, like a partition's first record,
+//     is processed at its own time, but closes windows only when the next record confirms it, or when the partition is idle. The
+//     default is one minute.
 //
-// The checks also apply to the times that another app hands over, see [WithoutTimeHeader]. Such a time may exceed the
-// timestamp by as much as jump.
-//
-// Pass 0 to disable a check. Neither check uses the wall clock, so a replay makes the same decisions.
+// Pass 0 to disable a check. Which records are late never depends on the wall clock, so a replay drops the same ones.
 func TimeGuards(ahead, jump time.Duration) SourceOption {
 	return option(func(s *options) { s.guards = &[2]time.Duration{ahead, jump} })
 }
 
 // guardsOf validates and returns the limits set by [TimeGuards], or their defaults.
 func (t *Topology) guardsOf(source string, o *options) plan.Guards {
-	ahead, jump := time.Hour, 31*24*time.Hour
+	ahead, jump := time.Hour, time.Minute
 	if o.guards != nil {
 		ahead, jump = o.guards[0], o.guards[1]
 	}

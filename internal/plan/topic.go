@@ -121,7 +121,7 @@ const (
 type Guards struct {
 	// AheadMS is how far an event time may be ahead of the record's Kafka timestamp.
 	AheadMS int64
-	// JumpMS is how far an event time may be ahead of partition time, unless the next record confirms the jump.
+	// JumpMS is how far an event time may be ahead of partition time, unless the next record confirms the step.
 	JumpMS int64
 }
 

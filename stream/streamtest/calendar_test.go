@@ -72,7 +72,10 @@ func TestCalendarWindowsAgainstBatch(t *testing.T) {
 			}
 			return from.UnixMilli()
 		}
-		trials(t, windows.String(), countWindows(windows.Grace(grace), topology.OnWindowClose()), func(t *testing.T, r trial) {
+		top := topology.New()
+		everyStepCounts := topology.TimeGuards(0, 0) // the records are hours apart, and each of them decides what is late
+		top.From(lines, everyStepCounts).GroupByKey().Window(windows.Grace(grace)).Count("n", topology.OnWindowClose()).To(windowCounts)
+		trials(t, windows.String(), top, func(t *testing.T, r trial) {
 			in := r.Driver.Input(lines)
 			want := map[topology.WindowedKey[string]]int64{}
 			now := time.Date(2026, time.Month(3+7*r.IntN(2)), 20, 0, 0, 0, 0, berlin)
@@ -96,7 +99,6 @@ func TestCalendarWindowsAgainstBatch(t *testing.T) {
 				}
 			}
 			in.Send("last", "", now.AddDate(1, 0, 0))
-			in.Send("last", "", now.AddDate(1, 0, 0)) // confirms the jump
 			r.Commit()
 			if got := finalCounts(r.Driver); !maps.Equal(got, want) {
 				t.Errorf("got %v\nwant %v", got, want)

@@ -115,7 +115,8 @@ func graceCases() map[string]graceCase {
 
 func (c graceCase) topology(grace int) *topology.Topology {
 	top := topology.New()
-	c.add(top.From(lines), time.Duration(grace)*c.unit)
+	everyStepCounts := topology.TimeGuards(0, 0) // the records can be hours apart, and each of them decides what is late
+	c.add(top.From(lines, everyStepCounts), time.Duration(grace)*c.unit)
 	return top
 }
 

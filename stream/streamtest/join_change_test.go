@@ -28,7 +28,8 @@ type paidJoin struct {
 }
 
 func (j paidJoin) add(top *topology.Topology, opts ...topology.StoreOption) *topology.Stream[string, string] {
-	orders, payments := top.From(joinOrders), top.From(joinPayments)
+	everyStepCounts := topology.TimeGuards(0, 0) // the records are minutes apart, and each of them decides what is late
+	orders, payments := top.From(joinOrders, everyStepCounts), top.From(joinPayments, everyStepCounts)
 	within := topology.Within(j.after * time.Minute).Before(j.before * time.Minute).Grace(j.grace * time.Minute)
 	switch j.kind {
 	case "left":

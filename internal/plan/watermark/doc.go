@@ -24,6 +24,9 @@
 //   - When does the model process the record? This position is called its turn, see [plan.Turn]. A task can compare
 //     any two turns without consulting other tasks.
 //
+// A large step in event time is an exception. Its record is stamped with its own time, but the partition time follows only when
+// the next record confirms the step. See [PartitionTime] and [Step].
+//
 // A table update inherits the turn of the record that caused it. A timer, a closing window and an expiring row each
 // have their own turn, just before event time passes their deadline. Their results can carry older event times, so
 // downstream operators lag accordingly and never treat them as late. Only results triggered by a commit or by wall
@@ -35,7 +38,7 @@
 // can therefore close: any further record for it is late according to its own stamp. The watermark affects when a
 // result appears, but not its value. Three rules keep the promise:
 //
-//  1. An input partition's watermark is its partition time.
+//  1. An input partition's watermark is its partition time. Once the partition is idle, it includes an unconfirmed last step.
 //  2. An operator's watermark is the [Minimum] over its inputs. Its output watermark is held back by anything it may
 //     still emit: cached updates, open windows, waiting records and calls.
 //  3. Along with its offsets, a task commits a watermark for each repartition topic that it writes, see
@@ -73,8 +76,7 @@
 // If a source declares a disorder bound, each record's turn uses its own event time, and the watermark trails the
 // partition time by the bound. Another app's output is similar: each record carries a [plan.Handover] with its turn
 // in that app, and the minimum watermark that the app's tasks had committed. [Input] computes turns and watermarks
-// for both cases, from the records alone. A handover's times pass the same guards against wrong clocks as an event
-// time. An ordered task then sorts the records as it would for a repartition topic.
+// for both cases, from the records alone. An ordered task then sorts the records as it would for a repartition topic.
 //
 // Such a partition can still receive earlier records after it has been read to the end. So an ordered task waits
 // until the partition is idle, see [plan.Watermark.Expects]. In a chain of apps with little traffic, that would delay

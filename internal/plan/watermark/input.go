@@ -33,13 +33,22 @@ type Reading struct {
 	Disorder plan.DisorderError
 }
 
+// longGapMS is the length of a gap from which [Input.Read] asks whether it is real.
+const longGapMS = 31 * 24 * 3600 * 1000
+
 // Read advances the partition's time past one record. written is the record's Kafka timestamp, and h is its handover,
 // or nil.
-func (in *Input) Read(eventTime, written int64, g plan.Guards, h *plan.Handover) (r Reading) {
+//
+// A record with a large step is sorted by its own time, and the Promise follows only once the step is confirmed. But a record
+// from the year 2099 would wait in the sorter forever. So after a gap of over a month, believes must accept the time.
+func (in *Input) Read(eventTime, written int64, g plan.Guards, h *plan.Handover, believes func(time int64) bool) (r Reading) {
 	own, bound := eventTime, int64(0)
 	r.Claim = eventTime
 	if h == nil {
 		in.PartitionTime, r.Doubt = in.After(eventTime, written, g)
+		if r.Doubt == Unconfirmed && (eventTime-in.Time <= longGapMS || believes(eventTime)) {
+			r.Doubt = NoDoubt
+		}
 		if r.Doubt != NoDoubt {
 			own = plan.NoTime
 		}
@@ -51,7 +60,7 @@ func (in *Input) Read(eventTime, written int64, g plan.Guards, h *plan.Handover)
 		r.Time = max(own, bound, 0)
 	} else {
 		r.Claim = max(h.Time, h.Watermark)
-		r.Doubt, r.TimestampDoubt = in.takeOver(r.Claim, written, g)
+		r.Doubt, r.TimestampDoubt = in.takeOver(r.Claim, written, g, believes)
 		believed := min(h.Time, in.Time)
 		own, bound = min(own, believed), believed-in.Disorder
 		wanted := max(own, bound, 0)
@@ -69,31 +78,29 @@ func (in *Input) Read(eventTime, written int64, g plan.Guards, h *plan.Handover)
 	return r
 }
 
-// takeOver advances the partition time to the time that another app claims in a record's header, as far as the guards allow.
+// takeOver advances the partition time to the time that another app claims in a record's header.
 //
-// The timestamp of such a record is its event time, and doesn't say when it was written. A straggler from last week rightly
-// claims today's time. So the claim may be ahead by as much as a jump, either of the timestamp or of the partition time. If it
-// is further ahead, the timestamp counts in its place.
-//
-// The timestamp can also announce a jump. After a gap of a year, the writer's own guard holds back its first record's claim, and
-// the second record then confirms the jump in both apps.
-func (in *Input) takeOver(claim, timestamp int64, g plan.Guards) (ofClaim, ofTimestamp Doubt) {
-	before := in.PartitionTime
-	if before.Time == 0 { // rows that the writer has loaded first have no time
-		before = NoRecords
+// That app has applied its own guards, and the records of its tasks are interleaved, so the next record can't confirm a step. The
+// claim counts at once, unless it comes after a long gap that believes doesn't accept. The timestamp then counts in its place.
+func (in *Input) takeOver(claim, timestamp int64, g plan.Guards, believes func(int64) bool) (ofClaim, ofTimestamp Doubt) {
+	isPlausible := func(time, known int64) bool {
+		return g.JumpMS == 0 || time-known <= max(g.JumpMS, longGapMS) || believes(time)
 	}
-	if g.AheadMS > 0 && g.JumpMS > 0 {
-		g.AheadMS = max(g.AheadMS, g.JumpMS)
+	known := in.Time
+	if known <= 0 { // rows that the writer has loaded first have no time
+		known = timestamp
+	}
+	time := in.Time
+	if isPlausible(timestamp, known) {
+		time = timestamp
 	} else {
-		g.AheadMS = 0
+		ofTimestamp = Unconfirmed
 	}
-	byTimestamp, ofTimestamp := before.After(timestamp, timestamp, g)
-	in.PartitionTime, ofClaim = before.After(claim, max(timestamp, before.Time), g)
-	switch {
-	case ofClaim == AheadOfRecord:
-		in.PartitionTime = byTimestamp
-	case ofClaim == NoDoubt && in.isJump(timestamp, g):
-		in.Jump = timestamp
+	if isPlausible(claim, known) {
+		time = claim
+	} else {
+		ofClaim = Unconfirmed
 	}
+	in.PartitionTime = PartitionTime{max(in.Time, time), plan.NoTime}
 	return ofClaim, ofTimestamp
 }

@@ -2,13 +2,21 @@ package watermark
 
 import "github.com/leatlog/leat/internal/plan"
 
-// PartitionTime is the greatest event time seen in an input partition. It ignores implausible times, because one
-// record from the year 2099 would make all others late. The check doesn't use the wall clock, so a replay reaches the
-// same decisions.
+// PartitionTime is the greatest confirmed event time in an input partition. It decides which records are late.
+//
+// One record from a clock that is five minutes fast must not make the next five minutes' records late. So a large step counts
+// only once the next record confirms it, and so does a partition's first record:
+//
+//	event time   12:00   12:00   12:05   12:01   15:00   15:00
+//	Time         -       12:00   12:00   12:01   12:01   15:00
+//	Jump         12:00   -       12:05   -       15:00   -
+//
+// The rule doesn't use the wall clock, so a replay finds the same records late. [Step] decides when the record that makes the step
+// is processed.
 type PartitionTime struct {
 	// Time never goes back.
 	Time int64 `cbor:"1,keyasint,omitzero" unit:"time"`
-	// Jump is the last record's event time if it was so far ahead that it needs confirmation. Otherwise it is plan.NoTime.
+	// Jump is the last event time if it awaits confirmation. Otherwise it is plan.NoTime.
 	Jump int64 `cbor:"2,keyasint,omitzero" unit:"time"`
 }
 
@@ -24,27 +32,40 @@ const (
 	NoDoubt Doubt = iota
 	// AheadOfRecord means that the event time is too far ahead of the record's Kafka timestamp.
 	AheadOfRecord
-	// Unconfirmed means that the event time is too far ahead of the partition time. It will count only if the next record
-	// is about as far ahead.
+	// Unconfirmed means that the event time is a large step ahead of the partition time.
 	Unconfirmed
 )
 
 // After returns the time after a record. eventTime is plan.NoTime for a record that does not move time, and written is its
-// Kafka timestamp. The first record of a partition never counts as a jump, because there is nothing to compare it with.
+// Kafka timestamp.
 func (p PartitionTime) After(eventTime, written int64, g plan.Guards) (PartitionTime, Doubt) {
 	switch {
 	case eventTime == plan.NoTime:
 		return p, NoDoubt
 	case g.IsAhead(eventTime, written):
 		return p, AheadOfRecord
-	case !p.isJump(eventTime, g):
-		return PartitionTime{max(p.Time, eventTime), plan.NoTime}, NoDoubt
-	case p.Jump != plan.NoTime && p.Jump-eventTime <= g.JumpMS: // this record confirms the jump, and may be another jump itself
-		return PartitionTime{p.Jump, plan.NoTime}.After(eventTime, written, g)
+	case p.Jump != plan.NoTime:
+		p = p.settle(eventTime, g)
 	}
-	return PartitionTime{p.Time, eventTime}, Unconfirmed
+	if p.isJump(eventTime, g) {
+		return PartitionTime{p.Time, eventTime}, Unconfirmed
+	}
+	return PartitionTime{max(p.Time, eventTime), plan.NoTime}, NoDoubt
+}
+
+// Latest returns the time that the partition will have reached if its last step is confirmed.
+func (p PartitionTime) Latest() int64 { return max(p.Time, p.Jump) }
+
+// settle resolves the pending jump, given the next event time. Two records vouch for the earlier of their times. If the jump is
+// no more than an ordinary step from there, it is confirmed.
+func (p PartitionTime) settle(next int64, g plan.Guards) PartitionTime {
+	settled := PartitionTime{max(p.Time, min(p.Jump, next)), plan.NoTime}
+	if !settled.isJump(p.Jump, g) {
+		settled.Time = p.Latest()
+	}
+	return settled
 }
 
 func (p PartitionTime) isJump(eventTime int64, g plan.Guards) bool {
-	return g.JumpMS > 0 && p.Time != plan.NoTime && eventTime-p.Time > g.JumpMS
+	return g.JumpMS > 0 && (p.Time == plan.NoTime || eventTime-p.Time > g.JumpMS)
 }

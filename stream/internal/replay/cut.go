@@ -91,7 +91,7 @@ func (in *input) add(c *cutter, from int64, skipped, truncated bool) {
 		in.since = max(in.since, c.first+1)
 	}
 	if c.seen || skipped || truncated { // the deployed app does not wait for a partition that never had a record
-		in.newest = max(in.newest, c.time.Time)
+		in.newest = max(in.newest, c.time.Latest())
 		in.passed = min(in.passed, c.passed)
 	}
 }

@@ -22,6 +22,8 @@ type source struct {
 	internal  bool
 	isolating bool           // see plan.Context.Isolating
 	origins   *originStamper // nil unless the topic has KeepsOrigin
+	// gate is nil for a repartition topic, and if the task needs none.
+	gate plan.StepGate
 	// allowed is the latest allowed event time when the current batch began.
 	allowed int64
 
@@ -64,6 +66,7 @@ func newSource(i *Instance, n *graph.Node, t *Topic, index int) *source {
 	s.lags = false   // errors here can always name their record, even if the topic's writer lags
 	if !s.internal { // in a repartition topic, the timestamp is already the event time
 		s.useTimeOptions(n, t)
+		s.gate, _ = i.Ctx.(plan.StepGate)
 	}
 	if t.KeepsOrigin && !s.internal {
 		s.origins = newOriginStamper(i.Ctx.TopicName(index), i.Ctx.Task().Partition)
@@ -220,8 +223,8 @@ func decodeRecord(index int, offset int64, s *source, record *plan.Record) (err 
 	return err
 }
 
-// processRecord passes the current record through the operators. done is false after an error, or if the task was interrupted
-// while earlier timers fired. The first two arguments are for [Instance.Locate].
+// processRecord passes the current record through the operators. done is false after an error, or if the task must offer
+// the record again. The first two arguments are for [Instance.Locate].
 //
 //go:noinline
 func processRecord(index int, offset int64, s *source) (done bool, err error) {
@@ -242,6 +245,9 @@ func processRecord(index int, offset int64, s *source) (done bool, err error) {
 		err = s.undecodable(err)
 	case r.Time.UnixMilli() > s.allowed && r.Time.UnixMilli() > s.latest(): // reread the clock, since s.allowed may be outdated
 		err = s.refuse(&failure{site: s.ahead, err: s.aheadLimit.exceededBy(r.Time.UnixMilli())})
+	case s.gate != nil && !s.gate.Admits(i.record, s.advanceTo):
+		i.record = nil
+		return false, nil
 	default:
 		if s.before != nil || !i.Timers.isEmpty() {
 			if done, err := s.fireBefore(i.record, s.advanceTo); !done {

@@ -155,7 +155,7 @@ func (l Lineage) firstCommit(heir int32, c Checkpoint, from Commit) Commit {
 	if from.Offset <= end {
 		c.Input.Clock = parentInput.Clock
 	} else if parentInput.Clock != nil {
-		leastStamp = max(leastStamp, parentInput.Clock.Time.Time)
+		leastStamp = max(leastStamp, parentInput.Clock.Time.Time, min(parentInput.Clock.Time.Jump, from.Checkpoint.Task.StreamTime))
 	}
 
 	c.TopicID = from.Checkpoint.TopicID

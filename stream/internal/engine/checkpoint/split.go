@@ -163,7 +163,7 @@ func (r Rescale) SplitInput(parent Commit, heir int32, end int64) Commit {
 	c.Input.Split.Jump = parentTime.Jump
 
 	// The added partition starts at the parent's time, but has none of the parent's records.
-	c.Input.Clock = &Clock{Time: watermark.PartitionTime{Time: parentTime.Time, Jump: plan.NoTime}}
+	c.Input.Clock = &Clock{Time: parentTime}
 	c.Input.Failures = nil
 	c.Input.Unsorted = nil
 	c.Input.Sorter = nil

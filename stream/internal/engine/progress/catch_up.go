@@ -104,7 +104,7 @@ func (c *CatchUp) holdsDueResults(s *Snapshot, sub int) bool {
 	for _, topic := range slices.Concat(c.plan.Upstream(c.app, sub, func(source plan.Source) bool { return source.Timed })...) {
 		for _, p := range c.read.Topics[topic] {
 			if clock := p.Checkpoint.Input.Clock; clock != nil {
-				reached = max(reached, clock.Time.Time)
+				reached = max(reached, clock.Time.Latest())
 			}
 		}
 	}

@@ -136,7 +136,7 @@ func latestPassedOn(sub *plan.SubTopology, source int, saved *checkpoint.Checkpo
 	}
 	isFed := func(sink plan.Sink) bool { return sink.Internal && slices.Contains(sink.Feeds, source) }
 	if clock := saved.Input.Clock; clock != nil && slices.ContainsFunc(sub.Sinks, isFed) {
-		return min(clock.Time.Time, saved.Task.StreamTime)
+		return min(clock.Time.Latest(), saved.Task.StreamTime)
 	}
 	return plan.NoTime
 }

@@ -22,7 +22,7 @@ type fetchBuffer struct {
 	leaderEpoch int32
 	// caughtUp is set if the partition had no further records at the last fetch.
 	caughtUp bool
-	// retained is set while records consists of the copy that retainLast has made.
+	// retained is set while records consists of the copies that retain has made.
 	retained bool
 	// emptySince is the wall time at which the buffer last ran out of records.
 	emptySince int64
@@ -115,13 +115,16 @@ func (b *fetchBuffer) skip(n int) {
 	}
 }
 
-// retainLast copies the only remaining record and asks for the next chunk, so that an input can look at the following
-// record without consuming this one.
-func (b *fetchBuffer) retainLast() {
+// retain copies the remaining records and asks for the next chunk, so that an input can look at the following records
+// without consuming these.
+func (b *fetchBuffer) retain() {
 	if b.retained {
 		return
 	}
-	b.records = []plan.Record{plan.CloneRecord(b.records[0])}
+	b.records = slices.Clone(b.records)
+	for i := range b.records {
+		b.records[i] = plan.CloneRecord(b.records[i])
+	}
 	b.retained = true
 	b.effort.steps++
 	b.effort.needsChunk = true

@@ -32,6 +32,9 @@ type Shared struct {
 	Replay bool
 	// Testing is set by package streamtest, see [plan.Context].
 	Testing bool
+	// Present returns the time, in milliseconds since the epoch, beyond which event times lie in the future. It is nil if the
+	// input's times have nothing to do with the wall clock, as in most tests.
+	Present func() int64
 	// Globals are the global tables by topic.
 	Globals map[string]state.Reader
 	// Sparing limits how often the task publishes watermarks.

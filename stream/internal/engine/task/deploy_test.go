@@ -214,6 +214,7 @@ func TestWrongClockDoesNotMoveTheTimeBehindARepartition(t *testing.T) {
 			top := topology.New()
 			build(top.From(topic("events")))
 			w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
+			w.believeUntil(1000)
 			for _, at := range []int64{1000, 4e12, 1010} {
 				w.send(event{Topic: "events", Value: "k/1", At: at})
 				w.settle(time.Second)

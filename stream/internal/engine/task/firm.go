@@ -16,10 +16,10 @@ func (c taskContext) Confirmed() int64 { return c.t.snapshots.confirmed }
 
 // firm includes the head's time, because nothing earlier can follow the head.
 func (in *topicInput) firm() int64 {
-	if in.headState == unexamined {
+	if in.examined.state == unexamined {
 		return in.time.Time
 	}
-	return in.afterHead.Time
+	return in.examined.after.Time
 }
 
 func (in *inheritedInput) firm() int64 { return in.own.firm() }

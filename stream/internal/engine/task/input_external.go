@@ -2,7 +2,6 @@ package task
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/watermark"
@@ -112,15 +111,14 @@ func (e *externalPartition) countEventTime(r *plan.Record, eventTime int64) {
 	}
 }
 
-// warnOfClock reports an event time that a guard has kept from advancing the partition time.
+// warnOfClock reports a record that isn't processed at its event time, because that time can't be right.
 func (e *externalPartition) warnOfClock(r *plan.Record, eventTime int64, doubt watermark.Doubt) {
 	reason := "too far ahead of the record's timestamp, " + plan.TimeText(r.Timestamp)
 	if doubt == watermark.Unconfirmed {
-		jump := time.Duration(e.spec.Guards.JumpMS) * time.Millisecond
-		reason = fmt.Sprintf("more than %v after the time of the partition, and the next record has to confirm it", jump)
+		reason = "far ahead of the clock, or of the records that follow it"
 	}
 	e.host.warn(e.spec.Operator, fmt.Errorf("the event time %s at %s-%d@%d closes no windows, because it is %s; "+
-		"the record is ordered by its partition's previous time, so it can run too early: "+
-		"if such times are right, change TimeGuards at the source, and if not, reject them with MaxAhead",
+		"the record is processed at the time of its neighbors: "+
+		"check the producer's clock, or declare Disorder at the source if such times are right",
 		plan.TimeText(eventTime), e.topic, e.fetchedPartition(), r.Offset, reason))
 }

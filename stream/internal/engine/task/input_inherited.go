@@ -38,7 +38,11 @@ func openInherited(p *partition, saved *checkpoint.Input) *inheritedInput {
 }
 
 func (in *inheritedInput) save() checkpoint.Input {
-	return in.withInheritedPosition(in.own.save())
+	parent := *in.topicInput
+	if isFinished := in.position() >= in.split.End; isFinished { // the task's own records must sort after an unconfirmed last one
+		parent.time.Time = in.latest(in.time)
+	}
+	return parent.withInheritedPosition(in.own.save())
 }
 
 // withInheritedPosition adds to a checkpoint how far an input has read another task's partition.
@@ -50,7 +54,10 @@ func (in *topicInput) withInheritedPosition(saved checkpoint.Input) checkpoint.I
 	return saved
 }
 
-func (in *inheritedInput) readAhead() (input, error) { return in, nil }
+func (in *inheritedInput) readAhead() (input, error) {
+	in.examineIfNeeded()
+	return in, nil
+}
 
 func (in *inheritedInput) mayPrecede(turn plan.Turn, isOwn bool) bool {
 	if in.buffer.isEmpty() {
@@ -93,7 +100,10 @@ func (in ancestorInput) save() checkpoint.Input {
 	return in.withInheritedPosition(in.topicInput.save())
 }
 
-func (in ancestorInput) readAhead() (input, error) { return in, nil }
+func (in ancestorInput) readAhead() (input, error) {
+	in.examineIfNeeded()
+	return in, nil
+}
 
 func (in ancestorInput) examinedUntil() (int64, bool) { return 0, false }
 

@@ -9,44 +9,21 @@ import (
 // topicInput reads an ordinary input partition. A record's turn has the partition time, which is the greatest event
 // time so far. Partition time never goes back, so the records are already in turn order.
 //
-// # Jumps
-//
-// Suppose that the partition time is in March, and the head's event time is in June. The guard against wrong clocks
-// keeps the partition time in March for now, so the head's stamp is in March too. But when should the head run?
-//
-//   - If the following record is from March again, the head has a wrong clock and must run now. If it waited for June,
-//     three months of other input would overtake the good records that are queued behind it.
-//   - If the following record is from June or later, the topic just changes rarely, as a price list does. The head
-//     must wait for June, or April's orders would join against June's price.
-//   - If the following record hasn't been fetched, the input asks for it. Meanwhile the head waits for June, but nothing
-//     may overtake it without a proof that the partition has no further record.
-//
-// Only the directly following record is consulted. If it has no event time, or if the head is the last inherited record,
-// nothing confirms the jump, and the head runs now. A head that has waited keeps its stamp from March, so it is counted
-// as out of order if other records have overtaken it.
+// A record that makes a large step runs at its own time before the step is confirmed, see input_step.go. If a straggler
+// follows it, the straggler has an earlier turn, and is counted as out of order.
 type topicInput struct {
 	*externalPartition
 	// time is the partition time after the last stamped record.
 	time watermark.PartitionTime
-	// followed is the time to which other partitions have advanced the watermark while this one was idle.
+	// followed is the time to which the watermark has advanced while the partition was idle.
 	followed int64
 	// drainEnds is the latest [plan.InputProgress.DrainEnds].
 	drainEnds []int64
 
-	// headState caches what peek has found out about the head. Unless it is unexamined, afterHead is the partition
-	// time that the head will lead to.
-	headState headState
-	afterHead watermark.PartitionTime
+	examined examinedHead
+	// mustExamine is set if a batch has stopped before a large step.
+	mustExamine bool
 }
-
-type headState uint8
-
-const (
-	unexamined    headState = iota
-	ordinary                // no jump in time, or one that the following record contradicts
-	undecidedJump           // a jump in time, and the following record isn't fetched yet
-	confirmedJump
-)
 
 var _ externalInput = (*topicInput)(nil)
 
@@ -80,6 +57,7 @@ func (in *topicInput) readAhead() (input, error) {
 		in.split.Past = nil // a rebuild can't retrace sorted records
 		return switchToUnsorted(in).readAhead()
 	}
+	in.examineIfNeeded()
 	return in, nil
 }
 
@@ -97,76 +75,34 @@ func (in *topicInput) peek() (plan.Turn, bool) {
 	if in.isLoadedFirst(head) {
 		return in.turnAt(plan.NoTime, head), true
 	}
-	if in.headState == unexamined {
-		in.headState = in.examine(head)
-	}
-	if in.headState == undecidedJump {
-		in.headState = in.decideJump()
-	}
-	if in.headState == ordinary {
-		return in.turnAt(in.afterHead.Time, head), true
-	}
-	return in.turnAt(in.afterHead.Jump, head), true
-}
-
-// examine computes afterHead. A head that can't be decoded has no event time, so it runs next and reports its error.
-func (in *topicInput) examine(head *plan.Record) headState {
-	eventTime, _ := in.host.headEventTime(in.index, head)
-	after, doubt := in.time.After(eventTime, head.Timestamp, in.spec.Guards)
-	in.afterHead = after
-	in.seen = max(in.seen, after.Time)
-	if doubt == watermark.Unconfirmed && in.spec.Ordered {
-		return undecidedJump
-	}
-	return ordinary
-}
-
-// decideJump looks at the record that follows the head, or asks for it.
-func (in *topicInput) decideJump() headState {
-	if len(in.buffer.records) == 1 {
-		if in.buffer.reachedLimit() {
-			return ordinary
-		}
-		in.buffer.retainLast()
-		return undecidedJump
-	}
-	if in.timeAfter(in.afterHead, &in.buffer.records[1]) < in.afterHead.Jump {
-		return ordinary
-	}
-	return confirmedJump
-}
-
-// timeAfter returns the partition time to which a record other than the head would lead.
-func (in *topicInput) timeAfter(before watermark.PartitionTime, r *plan.Record) int64 {
-	eventTime, _ := in.host.eventTime(in.index, r)
-	after, _ := before.After(eventTime, r.Timestamp, in.spec.Guards)
-	return after.Time
+	in.examine(head)
+	return in.turnAt(in.examined.turn, head), in.examined.state != awaitingRecords
 }
 
 func (in *topicInput) turnInModel() (plan.Turn, bool) {
-	if in.headState == unexamined {
+	if in.examined.state == unexamined {
 		return plan.Turn{}, false
 	}
-	return in.turnAt(in.afterHead.Time, &in.buffer.records[0]), true
+	return in.turnAt(in.examined.turn, &in.buffer.records[0]), true
 }
 
 func (in *topicInput) mayPrecede(turn plan.Turn, isOwn bool) bool {
 	switch {
 	case in.buffer.isEmpty():
-		return in.mayPrecedeFrom(in.time.Time, turn)
-	case in.headState == undecidedJump && !isOwn:
-		// If the following record shows that the jump came from a wrong clock, the head's turn moves back to the partition
-		// time, and may then precede another input's head. If this head is already the earliest, it runs next either way.
-		return in.mayPrecedeFrom(in.afterHead.Time, turn)
+		return in.mayPrecedeFrom(in.latest(in.time), turn)
+	case in.examined.isUndecided() && !isOwn:
+		// If further records show that the step came from a wrong clock, the head's turn moves back, and may then precede another
+		// input's head.
+		return in.mayPrecedeFrom(in.examined.step.Time, turn)
 	default:
 		return false // further records queue up behind the head
 	}
 }
 
-// examinedUntil counts a head with an undecided jump as examined. An offset snapshot can then show that no record
-// follows the head, which ends the wait for that record.
+// examinedUntil counts a head with an undecided step, and the records behind it, as examined. An offset snapshot can then
+// show that no further record follows, which lets other inputs continue.
 func (in *topicInput) examinedUntil() (int64, bool) {
-	if in.buffer.retained {
+	if in.examined.isUndecided() {
 		return in.buffer.end, true
 	}
 	return in.buffer.offset(), true
@@ -174,12 +110,18 @@ func (in *topicInput) examinedUntil() (int64, bool) {
 
 func (in *topicInput) withheld() plan.Watermark { return plan.Watermark{} }
 
-// canBatch returns false if the watermark advanced past the partition time while the partition was idle. Timers may
-// then have fired that its next records should have preceded, so each record must be checked and, if necessary,
+// canBatch returns false if the watermark, or a record with an unconfirmed step, has advanced past the partition time. Timers
+// may then have fired that its next records should have preceded, so each record must be checked and, if necessary,
 // counted as out of order.
-func (in *topicInput) canBatch() bool { return in.followed <= in.time.Time }
+func (in *topicInput) canBatch() bool { return max(in.followed, in.time.Jump) <= in.time.Time }
 
 func (in *topicInput) head(limit int) []plan.Record {
+	switch {
+	case in.examined.state == awaitingRecords:
+		return nil
+	case in.examined.isStep:
+		limit = 1
+	}
 	records := in.buffer.first(limit)
 	for i := 1; i < len(records); i++ {
 		if in.isUnsorted(&records[i]) {
@@ -193,29 +135,46 @@ func (in *topicInput) turnOf(r *plan.Record, eventTime int64) plan.Turn {
 	if in.isLoadedFirst(r) {
 		return noTurn
 	}
-	after, _ := in.time.After(eventTime, r.Timestamp, in.spec.Guards)
-	return in.stampAt(after.Time, r).Turn
+	_, turn, _ := in.timeAfter(r, eventTime)
+	return in.stampAt(turn, r).Turn
+}
+
+// timeAfter returns the partition's time after the next record, and the time of that record's turn. doubt is set if the turn
+// doesn't use the event time.
+func (in *topicInput) timeAfter(r *plan.Record, eventTime int64) (_ watermark.PartitionTime, turn int64, doubt watermark.Doubt) {
+	if h := &in.examined; h.isStep && in.isExamined(r) {
+		if h.isWrong {
+			doubt = watermark.Unconfirmed
+		}
+		return h.after, h.turn, doubt
+	}
+	if in.isLoadedFirst(r) {
+		return in.time, in.time.Time, watermark.NoDoubt
+	}
+	after, doubt := in.time.After(eventTime, r.Timestamp, in.spec.Guards)
+	if doubt == watermark.Unconfirmed { // no operator of this task needs the record's turn
+		doubt = watermark.NoDoubt
+	}
+	return after, in.latest(after), doubt
 }
 
 func (in *topicInput) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	in.countEventTime(r, eventTime)
-	after, doubt := in.time, watermark.NoDoubt
-	if !in.isLoadedFirst(r) {
-		after, doubt = in.time.After(eventTime, r.Timestamp, in.spec.Guards)
-	}
-	in.noteTime(r, eventTime, after.Time)
-	if after.Time > in.time.Time {
+	after, turn, doubt := in.timeAfter(r, eventTime)
+	in.noteTime(r, eventTime, turn)
+	if turn > in.time.Time && turn == eventTime {
 		in.times.Reach(eventTime, r.Offset)
 	}
 	in.time = after
 	if doubt != watermark.NoDoubt && in.spec.Timed {
 		in.warnOfClock(r, eventTime, doubt)
 	}
-	return in.stampAt(after.Time, r)
+	return in.stampAt(turn, r)
 }
 
 func (in *topicInput) consume(n int) error {
-	in.headState = unexamined
+	in.examined.state = unexamined
+	in.examined.isStep = false
 	return in.partition.consume(n)
 }
 
@@ -227,18 +186,36 @@ func (in *topicInput) watermark(horizon int64) plan.Watermark {
 	time := in.reached()
 	if in.isPostponedAt(horizon) {
 		time = max(time, horizon)
-	} else if in.headState != unexamined {
+	} else if in.examined.state != unexamined {
 		// Nothing earlier can follow the head, so advance to its time. Otherwise a source with few records would hold back
 		// all windows until its head runs.
-		time = max(time, min(in.afterHead.Time, horizon))
+		time = max(time, min(in.examined.after.Time, horizon))
 	}
-	return plan.Watermark{Time: time}
+	return plan.Watermark{Time: time, Busy: time < min(in.latest(in.time), horizon)}
 }
 
 func (in *topicInput) observe(p *plan.InputProgress) bool {
 	in.learnLoadedUntil(p)
 	in.drainEnds = p.DrainEnds
-	return false
+	return in.acceptLastStep(p)
+}
+
+// acceptLastStep advances the watermark to an unconfirmed last record once no record is expected to follow it. It reports
+// whether the watermark has moved.
+func (in *topicInput) acceptLastStep(p *plan.InputProgress) bool {
+	if in.time.Jump <= in.reached() || !in.buffer.isEmpty() || in.inherits() {
+		return false
+	}
+	end, ok := in.endIn(p)
+	isIdle := ok && end >= in.buffer.end && in.isIdleIn(p)
+	if !isIdle && !in.host.cfg.Testing {
+		return false
+	}
+	moved := in.follow(min(in.latest(in.time), in.drain.horizon))
+	if moved {
+		in.host.markDirty()
+	}
+	return moved
 }
 
 func (in *topicInput) follow(time int64) bool {
@@ -249,18 +226,20 @@ func (in *topicInput) follow(time int64) bool {
 	return true
 }
 
-func (in *topicInput) greatestSeen() int64 { return max(in.seen, in.reached()) }
+func (in *topicInput) greatestSeen() int64 { return max(in.seen, in.latest(in.time), in.followed) }
 
 // seeAhead raises seen to the last fetched record's event time, without decoding the records in between. Those
 // records could show that time to be wrong, so it is used only if the partition already has a time and the difference
 // isn't a jump.
 func (in *topicInput) seeAhead() {
 	records := in.buffer.records
-	if len(records) < 2 || in.headState == unexamined || in.afterHead.Time == plan.NoTime {
+	if len(records) < 2 || in.examined.state != decided {
 		return
 	}
-	withoutJump := watermark.PartitionTime{Time: in.afterHead.Time, Jump: plan.NoTime}
-	in.seen = max(in.seen, in.timeAfter(withoutJump, &records[len(records)-1]))
+	last := &records[len(records)-1]
+	eventTime, _ := in.host.eventTime(in.index, last)
+	after, _ := watermark.PartitionTime{Time: in.examined.after.Time, Jump: plan.NoTime}.After(eventTime, last.Timestamp, in.spec.Guards)
+	in.seen = max(in.seen, after.Time)
 }
 
 func (in *topicInput) postponeHead(time int64) bool {
@@ -270,8 +249,6 @@ func (in *topicInput) postponeHead(time int64) bool {
 		return true
 	case time < horizon:
 		return false
-	case in.headState == undecidedJump && !in.buffer.caughtUp:
-		return true // but don't tell other tasks yet, because the next chunk may move the head before the horizon
 	}
 	// The topic's idle partitions follow this one, and their windows must close up to the horizon too. So the checkpoint
 	// has to show each new horizon as reached.

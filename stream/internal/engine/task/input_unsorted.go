@@ -116,6 +116,7 @@ func (in *sortingInput) save() checkpoint.Input {
 	saved.Sorter = in.saveSorter()
 	if saved.Sorter != nil {
 		saved.Unsorted.LastPromise = in.lastPromise
+		saved.Seen = in.greatestSeen() // see unsortedClock.believes
 	}
 	if oldest, ok := in.waiting.oldest(); ok {
 		saved.Unsorted.OldestTime = oldest.clock.time

@@ -3,6 +3,7 @@ package task_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -57,5 +58,79 @@ func TestWrongDateAtTheEndOfAChunk(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// A minute's sales are final ten seconds later. One sale comes from a clock that is five minutes fast, and is the last record for
+// a second. The sales after it must count, in a live run just as in a backlog.
+func TestFastClockClosesNoWindows(t *testing.T) {
+	const noon = 12 * 3600_000
+	for name, build := range map[string]func(events *stream) *stream{
+		"in one task":          func(events *stream) *stream { return events },
+		"behind a repartition": func(events *stream) *stream { return events.SelectKey(keyOf).Repartition("keys") },
+	} {
+		for _, pause := range []time.Duration{0, time.Second, 10 * time.Second} {
+			t.Run(fmt.Sprint(name, ", with a pause of ", pause), func(t *testing.T) {
+				top := topology.New()
+				build(top.From(topic("events"))).GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10*time.Second)).
+					Reduce("minutes", pair, topology.OnWindowClose()).Stream().
+					Map(func(_ topology.WindowedKey[string], sales string) (string, string) { return "all", sales }).To(topic("out"))
+				w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
+				w.believeUntil(noon)
+
+				w.sendToAll(event{Topic: "events", Value: "other/", At: noon - 120_000})
+				w.sendToAll(event{Topic: "events", Value: "other/", At: noon - 120_000})
+				w.send(event{Topic: "events", Value: "k/fast", At: noon + 300_000})
+				if pause > 0 {
+					w.settle(pause)
+				}
+				w.send(event{Topic: "events", Value: "k/a", At: noon + 1})
+				w.send(event{Topic: "events", Value: "k/b", At: noon + 2})
+				w.settle(time.Second)
+				w.send(event{Topic: "events", Value: "other/", At: noon + 600_000})
+				w.settle(3 * idleTime)
+
+				if got := w.values("out"); !slices.Contains(got, "k/a+k/b") || !slices.Contains(got, "k/fast") {
+					t.Errorf("the results are %q, want k/a+k/b and k/fast among them", got)
+				}
+				if waitsLongEnough := pause < 3*time.Second; waitsLongEnough && w.surprises > 0 {
+					t.Errorf("%d records were counted as out of order", w.surprises)
+				}
+			})
+		}
+	}
+}
+
+// A topic that changes rarely must not wait for its next record.
+func TestLastRecordAfterAGapRunsAtOnceAndClosesWindowsWhenIdle(t *testing.T) {
+	const fortyDays = 40 * 24 * 3600_000
+	top := topology.New()
+	events := top.From(topic("events"))
+	events.Distinct("seen", time.Hour).To(topic("out"))
+	events.GroupByKey().Window(topology.Tumbling(time.Hour)).Reduce("hours", pair, topology.OnWindowClose()).Stream().
+		Map(func(_ topology.WindowedKey[string], values string) (string, string) { return "all", "closed " + values }).To(topic("out"))
+	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
+	w.believeUntil(fortyDays)
+
+	w.send(event{Topic: "events", Value: "old", At: 1})
+	w.send(event{Topic: "events", Value: "new", At: fortyDays})
+	w.settle(time.Second)
+	w.expect([]string{"old", "new"})
+	w.settle(2 * idleTime)
+	w.expect([]string{"old", "new", "closed old"})
+}
+
+// believeUntil restarts the tasks with a clock that shows an event time.
+func (w *world) believeUntil(present int64) {
+	w.present = func() int64 { return present }
+	for _, p := range w.tasks {
+		w.start(p)
+	}
+}
+
+// sendToAll writes a record to each partition.
+func (w *world) sendToAll(e event) {
+	for e.Partition = range int32(partitions) {
+		w.send(e)
 	}
 }

@@ -42,7 +42,7 @@ func randomInput(seed uint64, used int32) (all []event) {
 				reached[e] = latest
 			}
 			end := event{name, n, "end", endOfInput}
-			all = append(all, end)
+			all = append(all, end, end) // the second one confirms the step
 			reached[end] = endOfInput
 		}
 	}

@@ -112,9 +112,7 @@ func TestUnfinishedBurstIsInTheCheckpoint(t *testing.T) {
 		}
 	}
 	w.settle(0)
-	for n := range int32(partitions) {
-		w.send(event{Topic: "events", Partition: n, Value: "end", At: endOfInput})
-	}
+	w.endInput()
 	w.interrupt.Store(true)
 	busy := func() (found bool) {
 		for _, o := range w.committed {
@@ -241,9 +239,7 @@ func TestManyWindowsCloseInSteps(t *testing.T) {
 			w.start(p)
 		}
 		w.settle(0)
-		for n := range int32(partitions) {
-			w.send(event{Topic: "events", Partition: n, Value: "end", At: endOfInput})
-		}
+		w.endInput()
 		w.interrupt.Store(true)
 		for round, closed := 0, 0; closed < records && round < 1000; round++ {
 			for _, p := range w.tasks {
@@ -265,5 +261,12 @@ func TestManyWindowsCloseInSteps(t *testing.T) {
 		if len(w.values("out")) != records || len(slices.Compact(w.values("out"))) != records {
 			t.Errorf("%s: %d results, want %d different ones", name, len(w.values("out")), records)
 		}
+	}
+}
+
+// endInput advances each partition of the events to endOfInput. That takes two records, because the first one makes a large step.
+func (w *world) endInput() {
+	for range 2 {
+		w.sendToAll(event{Topic: "events", Value: "end", At: endOfInput})
 	}
 }

@@ -91,8 +91,9 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 	if h, ok := plan.HandoverOf(r); ok && c.spec.TakesOver && eventTime == r.Timestamp {
 		handover = &h
 	}
-	reading := after.Read(eventTime, r.Timestamp, c.spec.Guards, handover)
-	c.noteTime(r, eventTime, after.Time)
+	believes := func(time int64) bool { return c.believes(time, isNew) }
+	reading := after.Read(eventTime, r.Timestamp, c.spec.Guards, handover, believes)
+	c.noteTime(r, eventTime, c.latest(after.PartitionTime))
 	if reading.HandedOver && c.spec.Meets {
 		delayEarlyRecord(&reading, handover, r.Timestamp)
 	}
@@ -110,6 +111,12 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 		stamp.Turn = plan.Turn{Time: stamp.Time, Rank: c.rank, Partition: plan.HandedOver, Path: string(handover.Order)}
 	}
 	return stamp, after
+}
+
+// believes reports whether a time that is months ahead of the partition's is taken for a real gap. A record that is read again
+// must get the same turn as before, although the clock has moved on. It was believed only if the input has seen its time.
+func (c *unsortedClock) believes(time int64, isNew bool) bool {
+	return c.host.aheadOfClock(time) <= farFutureMS && (isNew || time <= c.seen)
 }
 
 // delayEarlyRecord orders a record that the writing app has held back by its timestamp, rather than by its earlier
@@ -147,7 +154,7 @@ func (c *unsortedClock) leastUnread() int64 { return max(c.time.Promise, c.floor
 // expectsStragglers reports whether records from before the partition time are still likely to be written. If so,
 // having read to the end of the partition isn't enough: ordered records must wait until it is idle.
 func (c *unsortedClock) expectsStragglers() bool {
-	standsStill := c.aged > 0 && c.aged >= c.time.Time
+	standsStill := c.aged > 0 && c.aged >= c.latest(c.time.PartitionTime)
 	if c.idle || standsStill {
 		return false
 	}
@@ -159,7 +166,7 @@ func (c *unsortedClock) expectsStragglers() bool {
 // the partition time.
 func (c *unsortedClock) watermarkAt(least, horizon int64) plan.Watermark {
 	expects := c.expectsStragglers()
-	return plan.Watermark{Time: min(least, horizon), Expects: expects, Busy: expects || least < c.time.Time}
+	return plan.Watermark{Time: min(least, horizon), Expects: expects, Busy: expects || least < c.latest(c.time.PartitionTime)}
 }
 
 // observe stops waiting for stragglers when the partition has become idle, which releases the waiting records.
@@ -179,13 +186,16 @@ func (c *unsortedClock) observe(p *plan.InputProgress) bool {
 		c.nextAged = aged
 		c.nextAgedEnd = end
 	}
+	latest := c.latest(c.time.PartitionTime)
 	switch {
 	case c.buffer.offset() == end && c.isIdleIn(p):
 		c.idle = true
-		c.floor = max(c.floor, c.time.Time)
+		c.floor = max(c.floor, latest)
+	case c.host.cfg.Testing && c.buffer.isEmpty() && latest > c.time.Time && latest-c.disorderMS > c.leastUnread():
+		c.floor = latest - c.disorderMS // a test's last record needs no confirmation
 	case c.nextAged > c.aged && c.buffer.offset() >= c.nextAgedEnd:
 		c.aged = c.nextAged
-		c.floor = max(c.floor, min(c.aged, c.time.Time))
+		c.floor = max(c.floor, min(c.aged, latest))
 	default:
 		return false
 	}

@@ -43,6 +43,8 @@ type world struct {
 	trackers  map[int]*progress.Tracker
 	progress  map[int]plan.Progress
 	now       int64
+	// present is the tasks' Config.Present. Set it before they start.
+	present func() int64
 	// deployment is nil before the first deploy.
 	deployment *plan.Deployment
 	// surprises counts the records that were out of order or found their window closed.
@@ -111,7 +113,7 @@ func (w *world) start(p *process) {
 	cfg := task.Config{
 		App: app, Sub: p.sub, ID: p.id, PartitionOf: client.PartitionOf, CacheBytes: w.cacheBytes, SortBytes: w.sortBytes,
 		WallTime: func() int64 { return w.now }, Progress: func() plan.Progress { return w.progress[p.sub.ID] },
-		Interrupt: &w.interrupt, Call: func(c plan.Call) { p.calls = append(p.calls, c) }, OutOfOrder: func(string) { w.surprises++ },
+		Present: w.present, Interrupt: &w.interrupt, Call: func(c plan.Call) { p.calls = append(p.calls, c) }, OutOfOrder: func(string) { w.surprises++ },
 		Warn: w.warn, Sparing: task.Sparing{RecordsPerWatermark: 10}, Deployment: w.deployment,
 		TopicIDs: make([][16]byte, len(p.sub.Sources)), RowSize: func(_ string, row []byte) (int, int) { return len(row), 0 },
 		Dropped: func(_ string, reason plan.DropReason, _ error) {

@@ -61,8 +61,8 @@ func (c *cursor) approach(r *plan.Record) (more bool, err error) {
 	switch {
 	case r.Offset < c.served.Offset:
 		c.clock = after
-	case r.Offset >= c.next && after.Time != plan.NoTime:
-		c.first = &unreadRecord{time: max(after.Time, after.Jump), written: r.Timestamp}
+	case r.Offset >= c.next && after.Latest() != plan.NoTime:
+		c.first = &unreadRecord{time: after.Latest(), written: r.Timestamp}
 	}
 	return c.first == nil, err
 }
@@ -90,8 +90,8 @@ func (c *cursor) advanceTo(time int64) Scan {
 		if err != nil || clock.Time > time {
 			return false, err
 		}
-		// An ordered source holds back a record whose time jumps far ahead, unless the following record contradicts the jump.
-		if isHeldBack := c.source.Ordered && clock.Jump > time; !isHeldBack {
+		// A record with a large step has its own time as its turn, unless the following records contradict the step.
+		if isLater := clock.Jump > time; !isLater {
 			c.next = r.Offset + 1
 			c.clock = clock
 		}

@@ -19,7 +19,7 @@ func stoppedAt(p *manifest.PreviousProgram, topics ...string) int64 {
 	for _, topic := range topics {
 		for _, b := range p.Inputs[topic] {
 			if b.Input.Clock != nil {
-				times = append(times, b.Input.Clock.Time.Time)
+				times = append(times, b.Input.Clock.Time.Latest())
 			}
 		}
 	}

@@ -12,6 +12,8 @@ import (
 type inputRecord struct {
 	plan.Record
 	to client.Partition
+	// awaitsNext is [generate.Write.AwaitsNext].
+	awaitsNext bool
 }
 
 // flow is input that keeps arriving while a life waits for something.
@@ -37,10 +39,10 @@ const (
 func (l *life) recordsOf(writes []generate.Write) (records []inputRecord) {
 	for i, w := range writes {
 		topic := l.topic(w.Step)
-		if l.whole.Editable && !w.AtStart && i%8 == 5 {
+		if l.whole.Editable && !w.AtStart && i%8 == 5 && !writes[i-1].AwaitsNext {
 			records = append(records, keyedRecord(topic, l.feed.Partitions(w.Step), generate.Malformed, w.Reached))
 		}
-		records = append(records, inputRecord{w.Record, client.Partition{Topic: topic, Partition: w.Partition}})
+		records = append(records, inputRecord{w.Record, client.Partition{Topic: topic, Partition: w.Partition}, w.AwaitsNext})
 	}
 	return records
 }
@@ -48,7 +50,7 @@ func (l *life) recordsOf(writes []generate.Write) (records []inputRecord) {
 // keyedRecord returns a record whose key and value are the same text.
 func keyedRecord(topic string, partitions int32, text string, timestamp int64) inputRecord {
 	r := plan.Record{Key: []byte(text), Value: []byte(text), Timestamp: timestamp}
-	return inputRecord{r, client.Partition{Topic: topic, Partition: client.PartitionOf(r.Key, partitions)}}
+	return inputRecord{Record: r, to: client.Partition{Topic: topic, Partition: client.PartitionOf(r.Key, partitions)}}
 }
 
 func (l *life) newProducer() *client.Producer {
@@ -57,12 +59,14 @@ func (l *life) newProducer() *client.Producer {
 	return producer
 }
 
-// send writes a record, and waits until it is acknowledged.
+// send writes a record, and waits until it is acknowledged. A wrong date goes into one batch with the next record.
 func (l *life) send(producer *client.Producer, r inputRecord) {
 	to, err := producer.Topic(l.t.Context(), r.to.Topic)
 	l.must(err)
 	l.must(to.Append(r.to.Partition, r.Timestamp, r.Key, r.Value, nil))
-	l.must(producer.Flush(l.t.Context()))
+	if !r.awaitsNext {
+		l.must(producer.Flush(l.t.Context()))
+	}
 }
 
 // whileFlowing writes records while it runs an operation, and the remaining ones afterward. If isHeldUp is set, another

@@ -246,7 +246,7 @@ func (s *retentionLife) viewUntil(producer *client.Producer, hour int64) {
 
 func (s *retentionLife) view(producer *client.Producer, to client.Partition, timestamp int64) {
 	value := fmt.Append(nil, to.Partition, "@", timestamp)
-	s.send(producer, inputRecord{plan.Record{Key: []byte(userIn(to.Partition)), Value: value, Timestamp: timestamp}, to})
+	s.send(producer, inputRecord{Record: plan.Record{Key: []byte(userIn(to.Partition)), Value: value, Timestamp: timestamp}, to: to})
 	s.counts[timestamp/time.Hour.Milliseconds()]++
 }
 

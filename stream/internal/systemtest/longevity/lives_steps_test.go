@@ -269,47 +269,11 @@ func reset(l *life) {
 	l.startOver(int64(l.IntN(2) * l.IntN(6)))
 }
 
-// startsWithWrongDate reports whether the first record from an offset on has a wrong date in any input partition. No guard
-// can detect that, because there is no earlier time to compare with.
-func (l *life) startsWithWrongDate(offset int64) bool {
-	for _, id := range l.sources() {
-		started := map[int32]bool{}
-		for _, r := range l.read(l.topic(id), nil) {
-			if r.Offset < offset || started[r.Partition] {
-				continue
-			}
-			if generate.HasWrongDate(string(r.Value)) {
-				return true
-			}
-			started[r.Partition] = true
-		}
-	}
-	return false
-}
-
-// deleteLeadingWrongDates deletes the records with a wrong date that a truncation has left at the start of a partition. A
-// later offset wouldn't avoid them, because a reset rereads the whole input of a store.
-func (l *life) deleteLeadingWrongDates() {
-	for _, topic := range l.inputs() {
-		started := map[int32]bool{}
-		for _, r := range l.read(topic, nil) {
-			if !started[r.Partition] && generate.HasWrongDate(string(r.Value)) {
-				l.must(l.client.DeleteRecords(l.t.Context(), map[client.Partition]int64{{Topic: topic, Partition: r.Partition}: r.Offset + 1}))
-			}
-			started[r.Partition] = true
-		}
-	}
-}
-
 // startOver resets the stopped app to an offset, and starts it. The results from then on are those of the model over the input that it reads.
 func (l *life) startOver(offset int64) {
 	l.produce(l.feed.Ties())
 	l.expire()
 	l.checkSoFar()
-	l.deleteLeadingWrongDates()
-	for l.startsWithWrongDate(offset) {
-		offset++
-	}
 	options := admin.ResetOptions{Offset: offset, DryRun: true}
 	unchanged := l.unchanged()
 	dryRun := l.config("dry-run", newLine(0))

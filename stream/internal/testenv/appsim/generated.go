@@ -54,7 +54,7 @@ func (a *generated) start() {
 	a.producer = c.newInputProducer()
 	c.Go(func() {
 		a.producer.begin()
-		for range backlog {
+		for live := len(a.unsent) - backlog; len(a.unsent) > live; {
 			a.writeNext()
 		}
 		a.startHosts(hosts)
@@ -67,12 +67,18 @@ func (a *generated) start() {
 	})
 }
 
-// writeNext writes a record of the input, and waits until it is acknowledged.
+// writeNext writes a record of the input, and waits until it is acknowledged. A wrong date goes into one batch with the next record.
 func (a *generated) writeNext() {
-	w := a.unsent[0]
-	tp := brokersim.TopicPartition{Topic: a.Topic(w.Step), Partition: w.Partition}
-	a.producer.produce(tp, record.Record{Timestamp: w.Timestamp, Key: w.Key, Value: w.Value, Headers: w.Headers})
-	a.unsent = a.unsent[1:]
+	first := a.unsent[0]
+	var batch []record.Record
+	for _, w := range a.unsent {
+		batch = append(batch, record.Record{Timestamp: w.Timestamp, Key: w.Key, Value: w.Value, Headers: w.Headers})
+		if !w.AwaitsNext {
+			break
+		}
+	}
+	a.producer.produce(brokersim.TopicPartition{Topic: a.Topic(first.Step), Partition: first.Partition}, batch...)
+	a.unsent = a.unsent[len(batch):]
 }
 
 func (a *generated) refused(string, string) bool { return false }

@@ -45,7 +45,7 @@ func withAddedSources(seed uint64) Case {
 			}
 		}
 		for _, e := range slices.Clone(c.Input) {
-			if !HasWrongDate(e.Value) {
+			if !hasWrongDate(e.Value) {
 				e.Source = source
 				c.Input = append(c.Input, e)
 			}

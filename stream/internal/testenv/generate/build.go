@@ -274,7 +274,10 @@ func (s *step) build() {
 }
 
 func (s *step) sourceOptions() []topology.SourceOption {
-	list := []topology.SourceOption{topology.TimeGuards(ms(s.Ahead), ms(s.Jump)), s.version()}
+	list := []topology.SourceOption{s.version()}
+	if s.Ahead != defaultAhead || s.Jump != defaultJump {
+		list = append(list, topology.TimeGuards(ms(s.Ahead), ms(s.Jump)))
+	}
 	if s.How.EventTime {
 		list = append(list, topology.EventTime(func(v string) time.Time {
 			_, at, _ := strings.Cut(v, "@")

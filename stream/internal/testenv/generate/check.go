@@ -38,9 +38,6 @@ func (c Case) Events() []model.Event {
 		}
 		for ; last.Partition < c.PartitionsOf(id) && (last.Partition == 0 || !c.Uneven); last.Partition++ {
 			events = append(events, last)
-			if s.Jump > 0 {
-				events = append(events, last) // a jump in event time counts only once a second record confirms it
-			}
 		}
 	}
 	for i, e := range events {
@@ -53,7 +50,7 @@ func (c Case) Events() []model.Event {
 func (c Case) endTime() int64 {
 	var latest int64
 	for _, e := range c.Input {
-		if !HasWrongDate(e.Value) {
+		if isSorted := c.Program[e.Source].Disorder > 0; isSorted || !hasWrongDate(e.Value) {
 			latest = max(latest, e.Time)
 		}
 	}
@@ -83,6 +80,8 @@ type Write struct {
 	Partition int32
 	// Reached is the partition time after this record.
 	Reached int64
+	// AwaitsNext is set if the record must become visible together with the next one in its partition.
+	AwaitsNext bool
 	// AtStart is set if the record must be written before the app starts.
 	AtStart bool
 }
@@ -102,19 +101,13 @@ func (c Case) Writes() (writes []Write) {
 		if s.LoadFirst && s.How.Source {
 			r.Headers = []plan.Header{{Key: plan.HeaderSnapshot}}
 		}
-		writes = append(writes, Write{r, t.Source, t.Partition, t.At, s.Op == model.Global || s.LoadFirst})
+		writes = append(writes, Write{r, t.Source, t.Partition, t.Written, t.AwaitsNext, s.Op == model.Global || s.LoadFirst})
 	}
 	return writes
 }
 
 // inWriteOrder returns the input by partition time, which keeps the order within each partition.
-func (c Case) inWriteOrder() []model.Turn {
-	unsorted := slices.Clone(c.Program)
-	for id := range unsorted {
-		unsorted[id].Disorder = 0
-	}
-	return model.Turns(unsorted, c.Events())
-}
+func (c Case) inWriteOrder() []model.Turn { return model.InWriteOrder(c.Program, c.Events()) }
 
 // ErrRefused is wrapped by the error of [Case.Check] if Build refuses the program. That is allowed, if it is rare.
 var ErrRefused = errors.New("refused")
@@ -255,7 +248,7 @@ func (c Case) mayCount() bool {
 	if c.Raises != 0 && c.Pace == schedule.Live && hasDisorder {
 		return true
 	}
-	return c.Pace == schedule.Paused || c.hasUnrefutedJump()
+	return c.Pace == schedule.Paused || c.hasStragglerAfterStep()
 }
 
 // Compare returns an error unless the output topics match the model. read returns the records written by a To step,

@@ -127,9 +127,7 @@ func (s *step) cut(in *stream) *stream {
 	in.To(s.topic())
 	s.second = topology.New()
 	patient := topology.IdleTimeout(20 * 24 * time.Hour) // must outlast the first app's idle timeout, during which that app writes nothing
-	// The first app's output can have gaps of months, after which no second record confirms the jump.
-	guards := topology.TimeGuards(time.Hour, 10*365*24*time.Hour)
-	return s.second.From(s.topic(), patient, guards).FilterRecord(func(r *record) (bool, error) { return !strings.HasPrefix(r.Key, ticks), nil })
+	return s.second.From(s.topic(), patient).FilterRecord(func(r *record) (bool, error) { return !strings.HasPrefix(r.Key, ticks), nil })
 }
 
 // addCut adds the topics that a Cut needs to the input. It returns writes, plus tick records if the second app needs

@@ -78,12 +78,20 @@ func (f *Feed) Into(c Case) Case {
 // Left returns the number of records to come.
 func (f *Feed) Left() int { return len(f.rest) }
 
-// take consumes records for as long as the predicate accepts them, and marks them as written.
+// take consumes records for as long as the predicate accepts them, and marks them as written. It never separates a wrong date
+// from the record that refutes it.
 func (f *Feed) take(more func(n int, w Write) bool) []Write {
 	writes := f.Into(f.c).Writes()
 	writes = writes[len(writes)-len(f.rest):]
 	n := 0
-	for ; n < len(writes) && more(n, writes[n]); n++ {
+	awaited := map[Place]bool{}
+	for ; n < len(writes) && (len(awaited) > 0 || more(n, writes[n])); n++ {
+		at := Place{writes[n].Step, writes[n].Partition}
+		if writes[n].AwaitsNext {
+			awaited[at] = true
+		} else {
+			delete(awaited, at)
+		}
 		f.reached = max(f.reached, writes[n].Reached)
 	}
 	f.written = append(f.written, f.rest[:n]...)

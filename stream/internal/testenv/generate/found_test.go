@@ -726,7 +726,7 @@ func TestRebuildWaitsForAWindowThatIsPinnedInOnePartition(t *testing.T) {
 	})
 }
 
-// The first app's output has a gap of 62 days, so the second app needs wider TimeGuards.
+// The first app's output has a gap of 62 days.
 func TestRowExpiresInALongGapOfAnotherAppsOutput(t *testing.T) {
 	check(t, Case{
 		Partitions: 1, Tail: 5400000000, Uneven: false, Pace: 0, Schedule: 0, Drains: false, Stuck: false, Raises: 0,

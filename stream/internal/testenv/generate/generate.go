@@ -48,7 +48,11 @@ type Case struct {
 }
 
 // New generates a case from a seed.
-func New(seed uint64) Case { return newGenerator(seed, false).finish(seed) }
+func New(seed uint64) Case {
+	c := newGenerator(seed, false).finish(seed)
+	c.useDefaultGuards(seed)
+	return c
+}
 
 // newGenerator returns a generator that has drawn its program, but no input yet.
 func newGenerator(seed uint64, replayable bool) *generator {
@@ -86,7 +90,8 @@ func (g *generator) finish(seed uint64) Case {
 // in order, the results must match the model no matter how long they pause. suits is an optional filter on the cases.
 func ForCluster(seed uint64, suits func(Case) bool) Case {
 	for random := rand.New(rand.NewPCG(seed, 1)); ; {
-		c := New(random.Uint64())
+		seed := random.Uint64()
+		c := newGenerator(seed, false).finish(seed)
 		suitable := true
 		for id := range c.Program {
 			s := &c.Program[id]
@@ -95,7 +100,7 @@ func ForCluster(seed uint64, suits func(Case) bool) Case {
 				s.How.Form = 0 // use the app's default idle timeout
 			}
 			if !hasWrongDates(c.Input, id) {
-				s.Jump = 0 // otherwise ordinary gaps in the input count as jumps, where the model differs (see Case.hasUnrefutedJump)
+				s.Jump = 0 // otherwise ordinary gaps in the input are large steps, and the stragglers after them are out of order
 			}
 			// Avoid wall-clock dependencies: JoinTableWithin also times out by the clock, and a disorder bound applies only until
 			// the input goes idle.

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/stream/internal/testenv/model"
-	"github.com/leatlog/leat/stream/internal/testenv/schedule"
 )
 
 // wrongDatePrefix begins the value of each record that addWrongDates has dated far ahead.
@@ -41,34 +40,50 @@ func (c *Case) addWrongDates(seed uint64, unit int64) {
 	c.Input = input
 }
 
-// HasWrongDate reports whether an input record with this value comes from the producer with the wrong date.
-func HasWrongDate(value string) bool { return strings.HasPrefix(value, wrongDatePrefix) }
+// hasWrongDate reports whether an input record with this value comes from the producer with the wrong date.
+func hasWrongDate(value string) bool { return strings.HasPrefix(value, wrongDatePrefix) }
 
 func hasWrongDates(input []model.Event, source int) bool {
-	return slices.ContainsFunc(input, func(e model.Event) bool { return e.Source == source && HasWrongDate(e.Value) })
+	return slices.ContainsFunc(input, func(e model.Event) bool { return e.Source == source && hasWrongDate(e.Value) })
 }
 
-// hasUnrefutedJump reports whether a task can see event time jump far ahead, with no following record to show that
-// the timestamp was wrong. The engine may then differ from the model.
-//
-// Suppose that a partition jumps from 100 to 5000. The model processes that record at 100. A task that merges inputs
-// holds it until 5000 instead, which is right for a table that rarely changes. If other records overtake it, the task
-// counts it as out of order.
-func (c Case) hasUnrefutedJump() bool {
-	jumps := map[Place]model.Turn{}
-	for _, turn := range c.inWriteOrder() {
-		place := Place{turn.Source, turn.Partition}
-		if jump, ok := jumps[place]; ok {
-			confirms := turn.At >= jump.Time
-			isWrittenLater := c.Pace != schedule.Backlog && turn.At > jump.At
-			if confirms || isWrittenLater {
-				return true
-			}
-			delete(jumps, place)
-		}
-		if turn.Jumps {
-			jumps[place] = turn
+// hasStragglerAfterStep reports whether a record has an earlier turn than the large step before it. A task that reads the partition
+// in offset order counts that record as out of order.
+func (c Case) hasStragglerAfterStep() bool {
+	return slices.ContainsFunc(c.inWriteOrder(), func(t model.Turn) bool { return t.Straggles })
+}
+
+// The defaults of topology.TimeGuards, in milliseconds.
+const (
+	defaultAhead = 3600_000
+	defaultJump  = 60_000
+)
+
+// useDefaultGuards makes some cases set no TimeGuards, and gives their input a quiet spell of 40 days, or one record from a clock
+// that is five minutes fast.
+func (c *Case) useDefaultGuards(seed uint64) {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 51))}
+	hasGuards := func(s model.Step) bool { return s.Ahead > 0 || s.Jump > 0 }
+	if !g.oneIn(3) || len(c.Input) == 0 || slices.ContainsFunc(c.Program, hasGuards) {
+		return
+	}
+	for id := range c.Program {
+		if s := &c.Program[id]; s.Op == model.From {
+			s.Ahead = defaultAhead
+			s.Jump = defaultJump
 		}
 	}
-	return len(jumps) > 0
+	c.Input = slices.Clone(c.Input)
+	at := g.IntN(len(c.Input))
+	if g.oneIn(2) {
+		const gap = 40 * 24 * 3600_000
+		for i := at; i < len(c.Input); i++ {
+			c.Input[i].Time += gap
+		}
+		return
+	}
+	e := c.Input[at]
+	fast := e
+	fast.Time += 5 * 60_000
+	c.Input = slices.Insert(c.Input, at, e, fast, e)
 }

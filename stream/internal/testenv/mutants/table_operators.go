@@ -69,7 +69,7 @@ var operatorMutants = []mutant{
 		edits: []edit{{
 			file: "topology/internal/operator/window/distinct.go",
 			old:  "d.PageAt(start).Complete = false",
-			new:  "d.PageAt(start).Complete = $bug && start+d.within <= now",
+			new:  "d.PageAt(start).Complete = $bug && start+d.within <= d.Clock.Time",
 		}},
 	},
 	{

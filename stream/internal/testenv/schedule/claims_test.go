@@ -56,7 +56,7 @@ func TestHandedOverTimesPassTheGuards(t *testing.T) {
 			"prices":  {{at(today, "tea", "1"), at(today+day, "tea", "2")}},
 		}}
 		for seed := range uint64(5) {
-			o, err := schedule.Run(pricesPerDay(t), in, seed, schedule.Options{})
+			o, err := schedule.Run(pricesPerDay(t), in, seed, schedule.Options{Present: today + 3*day})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -74,7 +74,7 @@ func TestGuardsLetAnotherAppsOutputPass(t *testing.T) {
 		days   []int64
 		want   string
 	}{
-		"history with a gap of years": {copied, []int64{-900, -899, 2, 3, 4}, "-900:a1 -899:b1 2:c1 3:d2"},
+		"history with a gap of years": {copied, []int64{-900, -899, 2, 3, 4}, "-900:a1 -899:b1 2:c2 3:d2"},
 		"a record from years ago":     {copied, []int64{0, 1, -900, 2, 3}, "0:a1 1:b1 2:d2"},
 		"timers that fire months later": {func(top *topology.Topology) {
 			later := func(r *topology.Record[string, string]) time.Time { return r.Time.AddDate(0, 0, 90) }

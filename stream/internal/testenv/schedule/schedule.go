@@ -71,6 +71,8 @@ type Options struct {
 	NoClock bool
 	// Start is the simulated clock's initial time. The default is 2000-01-01 00:00:00 UTC.
 	Start time.Time
+	// Present is the time beyond which event times lie in the future, in milliseconds since the epoch. If it is 0, none does.
+	Present int64
 	// Stores makes Run fill in Outcome.Stores.
 	Stores bool
 	// Former is an optional plan to run first. At a random moment, a deploy replaces it with the plan passed to [Run].

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/statekey"
 	"github.com/leatlog/leat/internal/plan/varint"
 	"github.com/leatlog/leat/topology/internal/graph"
 	"github.com/leatlog/leat/topology/internal/run"
@@ -14,13 +15,19 @@ import (
 // distinct drops records whose key was seen recently. Its store uses tumbling windows as long as the deduplication
 // interval, so a recent key is always in one of the last two windows, and older keys expire without a scan. A row
 // is a [distinctRow].
+//
+// Each record is judged at its own turn. But the store forgets keys only up to a time that two records in a row have reached,
+// so that one wrong clock doesn't let everybody's duplicates pass.
 type distinct struct {
 	stores.WindowCache
 	// spare is a placeholder cell for cache lookups. It is empty because the operator needs only the encoded key, which
 	// is in the entry.
 	spare  stores.Cell[struct{}, []byte]
 	within int64
-	// instance has the current record's stamp.
+	// now is the time at which the current record is judged. last is its turn without the path, which all results of one source
+	// record share.
+	now  int64
+	last plan.Turn
 }
 
 // Distinct forwards a record, and then drops records with the same key for a period of event time. within is the
@@ -31,13 +38,13 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V](i, n)
 		in := run.NewInlet(i, n, run.Erase(spec))
-		clock, admit := newDistinct(i, n, within)
+		observe, admit := newDistinct(i, n, within)
 		var raw []byte
 		return run.Sink[K, V](func(r *run.Record[K, V]) (err error) {
 			if onlyPassesThrough := i.HasPassed(n.ID) || i.Resender.IsTrying(); onlyPassesThrough {
 				return next.Send(r)
 			}
-			clock.Observe(max(0, i.Stamp.Time))
+			observe()
 			if in.NoKey(r) || in.NoValue(r) {
 				return next.Send(r)
 			}
@@ -55,12 +62,23 @@ func Distinct[K, V any](spec run.Input[K, V], within int64) run.Compile {
 	}
 }
 
-// newDistinct creates the operator, and returns its clock and its admit method. Returning the struct itself would
+// newDistinct creates the operator, and returns its methods observe and admit. Returning the struct itself would
 // make every user program instantiate the generic cell type.
-func newDistinct(i *run.Instance, n *graph.Node, within int64) (*stores.EventClock, func(raw []byte, eventTime int64) (bool, error)) {
+func newDistinct(i *run.Instance, n *graph.Node, within int64) (func(), func(raw []byte, eventTime int64) (bool, error)) {
 	d := &distinct{WindowCache: stores.NewWindowCache(i, n, stores.NewCellType[struct{}](nil, serde.Bytes), 2*within, within), within: within}
 	i.Register(d)
-	return &d.Clock, d.admit
+	return d.observe, d.admit
+}
+
+// observe advances the operator's time to the current record.
+func (d *distinct) observe() {
+	turn := d.I.Stamp.Turn
+	turn.Path = ""
+	if turn != d.last {
+		d.Clock.Observe(max(0, min(turn.Time, d.last.Time)))
+		d.last = turn
+	}
+	d.now = max(0, turn.Time, d.Clock.Time)
 }
 
 // admit reports whether a record with this key and event time should be forwarded. If so, it remembers the key.
@@ -75,7 +93,7 @@ func (d *distinct) admit(raw []byte, eventTime int64) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	now := d.Clock.Time
+	now := d.now
 	if d.I.Stamp.Letter != nil {
 		return d.admitRedriven(raw, row, min(eventTime, now))
 	}
@@ -126,9 +144,10 @@ func parseDistinctRow(e *stores.Entry) (distinctRow, error) {
 	return row, nil
 }
 
-// rowOf returns a key's latest row in the last two windows. If there is none, both admissions are never.
+// rowOf returns a key's latest row in the last two windows. If there is none, both admissions are never. It ignores a row that
+// is a whole interval ahead of the current record.
 func (d *distinct) rowOf(raw []byte) (distinctRow, error) {
-	for j := len(d.Pages) - 1; j >= 0 && d.recent(d.Pages[j]); j-- {
+	for j := len(d.Pages) - 1; j >= 0 && d.isRecent(d.Pages[j], d.now); j-- {
 		p := d.Pages[j]
 		if p.Complete && p.Entries[string(raw)] == nil {
 			continue
@@ -137,7 +156,7 @@ func (d *distinct) rowOf(raw []byte) (distinctRow, error) {
 		if err != nil {
 			return distinctRow{}, err
 		}
-		if e.Present {
+		if e.Present && e.Timestamp-d.now < d.within {
 			row, err := parseDistinctRow(e)
 			return row, d.Broken(err)
 		}
@@ -145,13 +164,12 @@ func (d *distinct) rowOf(raw []byte) (distinctRow, error) {
 	return distinctRow{never, never}, nil
 }
 
-// recent reports whether a page belongs to one of the last two windows.
-func (d *distinct) recent(p *stores.Page) bool { return d.Clock.Time-p.Start < d.Clock.Retention }
+// isRecent reports whether a page belongs to one of the last two windows at a time, or to a later one.
+func (d *distinct) isRecent(p *stores.Page, now int64) bool { return now-p.Start < d.Clock.Retention }
 
 // remember adds a key to the last window.
 func (d *distinct) remember(raw []byte, row distinctRow) error {
-	now := d.Clock.Time
-	e, err := d.Find(d.PageAt(now-now%d.within), raw, &d.spare)
+	e, err := d.Find(d.PageAt(d.now-d.now%d.within), raw, &d.spare)
 	if err != nil {
 		return err
 	}
@@ -168,18 +186,24 @@ func (d *distinct) Open() error {
 	if err := d.OpenClock(); err != nil {
 		return err
 	}
-	if now := d.Clock.Time; now >= 0 {
-		for start := max(0, now-now%d.within-d.within); start <= now; start += d.within {
-			d.PageAt(start).Complete = false
+	for from := d.Clock.FirstKept(); ; {
+		start, found := int64(0), false
+		err := d.Store.Scan(statekey.WindowKey(nil, from, nil), d.Clock.Key, false, func(key, _ []byte) bool {
+			start, _, found = statekey.SplitWindowKey(key)
+			return false
+		})
+		if err != nil || !found {
+			return d.Broken(err)
 		}
+		d.PageAt(start).Complete = false
+		from = start + 1
 	}
-	return nil
 }
 
 func (d *distinct) Punctuate() error { return nil }
 
 func (d *distinct) Flush() error {
-	for len(d.Pages) > 0 && !d.recent(d.Pages[0]) {
+	for len(d.Pages) > 0 && !d.isRecent(d.Pages[0], d.Clock.Time) {
 		d.DropFirst()
 	}
 	if err := d.FlushEntries(nil); err != nil {
