@@ -51,6 +51,8 @@ type App struct {
 	rebuildStanding atomic.Pointer[rebuild.Standing]
 	// loggedReady is set once all tasks have run for the first time.
 	loggedReady atomic.Bool
+	// hasEnded is set once [App.EndInput] has succeeded. Downstream apps then don't wait for the app after it has stopped.
+	hasEnded atomic.Bool
 	// rebalanced is signaled when a rebalance ends.
 	rebalanced chan struct{}
 	// entrance is [query.Config.Entrance]. Only package program sets it.

@@ -125,7 +125,11 @@ func (a *App) writeIntent(ctx context.Context, p *process, intent plantopic.Inte
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), intentTimeout)
 	defer cancel()
 	found, err := p.Client.Topics(ctx, plan.ManifestTopicName(a.cfg.AppID))
-	if err == nil && len(found) > 0 {
+	switch {
+	case err != nil || len(found) == 0:
+	case intent == plantopic.Stopped && a.hasEnded.Load():
+		err = plantopic.WriteEnded(ctx, p.Client, a.cfg.AppID, a.cfg.tuning().Now())
+	default:
 		err = plantopic.WriteIntent(ctx, p.Client, a.cfg.AppID, intent, a.cfg.tuning().Now())
 	}
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upstream"
 	"github.com/leatlog/leat/stream/internal/process/runner"
 )
 
@@ -22,7 +23,9 @@ import (
 //
 // First, it waits for finite sources to end and for other sources to catch up. If a source keeps failing, EndInput
 // returns the source's error. If another process is running the sources, EndInput waits for that process to leave.
-// After a deploy, a reset or a restore, it also waits until the tables' outputs have been corrected or filled.
+// If another Leat app writes an input topic, EndInput waits until that app has processed its current input, unless it makes
+// no progress for five minutes. After a deploy, a reset or a restore, it also waits until the tables' outputs have been
+// corrected or filled.
 //
 // Next, every fully read partition immediately counts as idle. Watermarks advance to the latest event time in any
 // partition, and windows that close by then emit their final results.
@@ -35,6 +38,8 @@ import (
 // forwarded, for example through a repartition topic that another process reads, the app logs an error and calls
 // Config.OnError. See docs/guides/files.md.
 //
+// Once the app has stopped, the apps that read its outputs no longer wait for it, even if its input grows.
+//
 // If another version takes over the app, EndInput returns [ErrSuperseded].
 func (a *App) EndInput(ctx context.Context) error {
 	err := ErrNotRunning
@@ -42,6 +47,7 @@ func (a *App) EndInput(ctx context.Context) error {
 		serving, cancel := p.queries.UntilSuperseded(ctx)
 		defer cancel()
 		err = a.endInput(serving, p)
+		a.hasEnded.Store(err == nil)
 		if err != nil && p.queries.IsSuperseded() {
 			err = fmt.Errorf("%w: end the input in a process of that version", ErrSuperseded)
 		}
@@ -56,6 +62,9 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 	// The sources must have written all available input to their topics, and the records that a rollback redrives must count as input.
 	began := a.cfg.tuning().Now()
 	if err := a.pollWhileRunning(ctx, p, endPoll, func() (bool, error) { return p.sources.Finished(began) }); err != nil {
+		return err
+	}
+	if err := a.awaitUpstream(ctx, p, began); err != nil {
 		return err
 	}
 	if err := a.pollWhileRunning(ctx, p, endPoll, func() (bool, error) { return p.hasTriedCleanup.Load(), nil }); err != nil {
@@ -103,6 +112,22 @@ func (a *App) pollWhileRunning(ctx context.Context, p *process, interval time.Du
 		}
 	}
 	return ctx.Err()
+}
+
+// awaitUpstream waits until other apps have written the results of their input from before a wall time to this app's inputs.
+func (a *App) awaitUpstream(ctx context.Context, p *process, until time.Time) error {
+	watcher := upstream.NewWatcher(upstream.Config{
+		Client: p.Client, App: a.cfg.AppID, Plan: a.plan, Inputs: progress.ForeignInputs(a.plan),
+		Limits: progress.Limits{Failover: a.cfg.FailoverTimeout}, Patience: a.cfg.tuning().UpstreamPatience, Now: a.cfg.tuning().Now,
+	})
+	defer a.monitor.SetUpstreamAtEnd(progress.UpstreamStatus{})
+	return a.pollWhileRunning(ctx, p, 100*time.Millisecond, func() (bool, error) {
+		if err := watcher.Read(ctx, true); err != nil && ctx.Err() == nil {
+			a.monitor.UpstreamFailed(err)
+		}
+		a.monitor.SetUpstreamAtEnd(watcher.Status())
+		return watcher.HasFed(until), nil
+	})
 }
 
 // awaitCorrections waits until all of the app's tasks have finished a deployment's backfills.

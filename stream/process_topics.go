@@ -55,6 +55,7 @@ func (a *App) createTopicParts(p *process) {
 	p.Startup = p.Deployer.Result()
 
 	p.meter = progressmeter.New(p.Base)
+	p.meter.UpstreamPatience = cfg.tuning().UpstreamPatience
 	p.Watcher.SumChanged = p.meter.TopicsChanged
 	p.purger = newPurger(p.Base)
 	p.drain = &drain.Drain{App: cfg.AppID, Client: p.Client, Topics: p.Topics, Poller: p.Poller, Monitor: a.monitor}

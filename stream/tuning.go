@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/sealed"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 )
 
@@ -27,6 +28,8 @@ type tuning struct {
 	WarmUps int
 	// Patience is how long work may stall before it is reported as a problem.
 	Patience time.Duration
+	// UpstreamPatience is how long the app waits for an upstream app that makes no progress.
+	UpstreamPatience time.Duration
 	// OwnerTimeout is how long a maintenance command may be silent before the process finishes its operation.
 	OwnerTimeout time.Duration
 	// QueryListener replaces the query port's socket, unless it is nil.
@@ -49,4 +52,5 @@ func (t *tuning) complete() {
 	t.AcceptableLag = cmp.Or(t.AcceptableLag, 10_000)
 	t.WarmUps = cmp.Or(t.WarmUps, 2)
 	t.Patience = cmp.Or(t.Patience, symptom.DefaultPatience)
+	t.UpstreamPatience = cmp.Or(t.UpstreamPatience, progress.UpstreamPatience)
 }

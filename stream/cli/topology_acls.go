@@ -29,8 +29,11 @@ func topologyACLs(c *command.Connection) *cobra.Command {
 
 An app owns the topics, groups and transactional IDs that begin with its ID and a hyphen. With --app, the command covers only
 those. With --file, it also covers the inputs, outputs and entities of an exported plan, so run it again when you add one.
-Vaults aren't part of a plan, so name them with --vault. The command never uses the plan in the cluster, because the app's own user
-can write that.
+Vaults aren't part of a plan, so name them with --vault. The command never uses the app's plan in the cluster, because the
+app's own user can write that.
+
+If another Leat app writes one of the inputs, name it with --upstream. The app can then wait for it. The grant reveals that
+app's plan and offsets, but none of its records. The command points out the upstream apps that it finds.
 
 If the app's names overlap with those of other apps or users, the command lists the overlaps, and --apply needs your consent
 for each. Without --apply it only warns, and it skips the check if it can't reach the cluster.
@@ -66,6 +69,7 @@ Clusters older than Kafka 2.8 also need --operation IdempotentWrite --cluster.`,
 	f.StringSliceVar(&g.write, "write", nil, "`TOPIC` that the program also writes outside its topology, for example with stream.NewWriter; may be repeated")
 	f.StringSliceVar(&g.read, "read", nil, "`TOPIC` that the program also reads outside its topology, for example with stream.Read; may be repeated")
 	f.StringSliceVar(&g.vaults, "vault", nil, "`TOPIC` that the program passes to personal.OpenVault; may be repeated")
+	f.StringSliceVar(&g.upstream, "upstream", nil, "`ID` of an app that writes one of the inputs, directly or through further apps; may be repeated")
 	return cmd
 }
 
@@ -75,6 +79,7 @@ type grant struct {
 	program                       *manifest.Manifest
 	principal                     string
 	write, read, vaults, accepted []string
+	upstream                      []string
 	apply                         bool
 	// notes tell the operator what the command has left out.
 	notes []string
@@ -128,22 +133,30 @@ func (g *grant) permissions() ([]permission, error) {
 	return all, nil
 }
 
-// run checks the permissions against the cluster, and then adds or prints them.
-func (g *grant) run(c *command.Connection, cmd *cobra.Command) error {
-	permissions, err := g.permissions()
-	if err != nil {
-		return err
-	}
-	var acls []metadata.ACL
+// aclsFor returns the ACLs that give some permissions to the principal.
+func (g *grant) aclsFor(permissions []permission) (acls []metadata.ACL, err error) {
 	for _, p := range permissions {
 		flags := command.ACLFlags{
 			Principals: []string{g.principal}, Operations: p.Operations, Prefixed: p.Pattern == "prefixed", Names: map[string]*[]string{p.Type: &p.Names},
 		}
 		more, err := flags.ACLs()
 		if err != nil {
-			return err
+			return nil, err
 		}
 		acls = append(acls, more...)
+	}
+	return acls, nil
+}
+
+// run checks the permissions against the cluster, and then adds or prints them.
+func (g *grant) run(c *command.Connection, cmd *cobra.Command) error {
+	permissions, err := g.permissions()
+	if err != nil {
+		return err
+	}
+	acls, err := g.aclsFor(permissions)
+	if err != nil {
+		return err
 	}
 	if err := c.Resolve(); err != nil {
 		return err
@@ -155,17 +168,25 @@ func (g *grant) run(c *command.Connection, cmd *cobra.Command) error {
 			return err
 		}
 		refusal := g.checkOverlaps(ctx, s, acls)
+		watching, err := g.upstreamPermissions(ctx, s) // these overlap with other apps on purpose
+		if err != nil {
+			return err
+		}
 		if !g.apply {
-			return g.print(s, permissions, refusal)
+			return g.print(s, slices.Concat(permissions, watching), refusal)
 		} else if refusal != nil {
 			return refusal
 		}
 		for _, note := range g.notes {
 			s.Warn("%s", note)
 		}
-		return command.AddACLs(ctx, s, acls)
+		more, err := g.aclsFor(watching)
+		if err != nil {
+			return err
+		}
+		return command.AddACLs(ctx, s, slices.Concat(acls, more))
 	})
-	if err != nil && !isConnected && !g.apply {
+	if err != nil && !isConnected && !g.apply && len(g.upstream) == 0 { // only the cluster knows an upstream app's inputs
 		g.notes = append(g.notes, "the cluster wasn't checked for other apps and topics with the app's prefix: "+err.Error())
 		return g.print(c.Offline(cmd), permissions, nil)
 	}

@@ -8,6 +8,7 @@
 //
 //	[Tracker]            watermarks, idle partitions, which records have waited long enough, and how far the clock may advance
 //	[Failovers]          which input topics may have records on their way, because a leader has failed
+//	[Upstream]           how far other apps have fed the input topics
 //	[Wait]               whether the results include the records before a position
 //	[EndOfInput]         whether the app has processed all of its input
 //	[CatchUp]            whether the tables have caught up after a reset or a restore

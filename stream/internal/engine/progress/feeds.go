@@ -12,8 +12,8 @@ const FeedEnded = math.MaxInt64
 // when a partition becomes idle: both use the feed's time directly.
 const behindAfterMS = 2000
 
-// fedUntil returns the wall time up to which the feeds have copied all of their input to the given topics. If none of
-// the topics has a feed, it returns the snapshot's start time.
+// fedUntil returns the wall time up to which the feeds and upstream apps have passed all of their input on to the given topics.
+// If none of the topics has either, it returns the snapshot's start time.
 func (s *Snapshot) fedUntil(stages ...[]string) int64 {
 	until := s.Began
 	for _, topics := range stages {
@@ -21,15 +21,18 @@ func (s *Snapshot) fedUntil(stages ...[]string) int64 {
 			if fed, hasFeed := s.Fed[topic]; hasFeed {
 				until = min(until, fed)
 			}
+			if supply, hasApp := s.Supplied[topic]; hasApp {
+				until = min(until, supply.Until)
+			}
 		}
 	}
 	return until
 }
 
-// feedIsBehind reports whether a topic has a feed that is down or has a backlog.
+// feedIsBehind reports whether a topic has a feed or an upstream app that is down or has a backlog.
 func (s *Snapshot) feedIsBehind(topic string) bool {
 	fed, hasFeed := s.Fed[topic]
-	return hasFeed && IsBehind(fed, s.Began)
+	return (hasFeed && IsBehind(fed, s.Began)) || s.Supplied[topic].Behind
 }
 
 // IsBehind reports whether a feed is down or has a backlog. fed is its entry in [Snapshot.Fed], and now is the wall

@@ -27,6 +27,8 @@ type Report struct {
 	Offsets
 	// Failovers lists the input topics whose producers the app is waiting for.
 	Failovers []Failover `json:",omitempty"`
+	// Upstream lists the other apps that the app is waiting for, or can't.
+	Upstream UpstreamStatus `json:",omitzero"`
 	// Next describes the next snapshot.
 	Next Step
 	// Allowance is how long the sender may need to read the next snapshot. Receivers wait that much longer for the next report.

@@ -36,6 +36,8 @@ type Snapshot struct {
 	// that time has been written to the topic. The value is 0 if the feed is down or has never caught up, and [FeedEnded]
 	// once its input has ended. [Failovers] adds the input topics that have records on their way.
 	Fed map[string]int64
+	// Supplied says the same about the topics that other apps write, see [Upstream].
+	Supplied map[string]Supply
 }
 
 // Unknown stands for an offset that wasn't requested, or whose partition is leaderless or missing.
@@ -166,7 +168,7 @@ func (s *Snapshot) Offline(topic string) bool {
 // Overlooking a partition would lead to wrong conclusions, so Select keeps partitions that the caller doesn't know
 // about yet, and fails if any end offset is unknown.
 func (s *Snapshot) Select(topics []string, partitions map[string]int32) (*Snapshot, error) {
-	part := &Snapshot{Began: s.Began, Ended: s.Ended, Topics: make(map[string][]Partition, len(topics)), IDs: s.IDs, Fed: s.Fed}
+	part := &Snapshot{Began: s.Began, Ended: s.Ended, Topics: make(map[string][]Partition, len(topics)), IDs: s.IDs, Fed: s.Fed, Supplied: s.Supplied}
 	for _, topic := range topics {
 		all := s.Topics[topic]
 		n := int(partitions[topic])

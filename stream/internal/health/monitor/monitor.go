@@ -57,7 +57,10 @@ type Monitor struct {
 	// callbacks may ask for the state or the health.
 	listen sync.Mutex
 
-	mu         sync.RWMutex
+	mu sync.RWMutex
+	// awaitsUpstream is set during a long wait for another app.
+	awaitsUpstream bool
+
 	state      report.State
 	assigned   bool   // the group has settled
 	waits      bool   // see SetWaitsForOthers

@@ -78,6 +78,9 @@ var (
 		"Check the service that the operator calls. No records are lost, and the operator will retry by itself.")
 	StuckInput = define("stuck-input", Critical, "Records are waiting unprocessed in {count} of topic {subject}", "partition",
 		"`leat app describe` shows what the records are waiting for. If it is an open transaction, stop its producer or run `leat txn abort`.")
+	StalledUpstream = define("stalled-upstream", Critical, "Upstream app {subject} makes no progress, and this app has stopped waiting for it", "",
+		"Start or repair that app. `leat app describe` shows its problems. Until it continues, joins, windows and timers here run without its records. "+
+			"If that app is meant to stay stopped, add the problem to `Config.ExpectedProblems`. It ends by itself a day after the stop.")
 	StuckSink = define("stuck-sink", Critical, "Sink {subject} cannot write", "",
 		"Follow the advice in the sink's error, or check the target system. The sink keeps its waiting records, and will retry by itself.")
 	PausedAfterFailures = define("paused-after-failures", Critical, "Operator {subject} has paused {count} after too many failures in a row", "partition",
@@ -171,6 +174,11 @@ var (
 		"This is normal during a deploy. Otherwise, stop one of the two versions. `leat app describe` shows which version has the tasks.")
 	AwaitedProducers = define("awaited-producers", Hint, "The app is waiting for the producers of topic {subject} to leave a silent broker", "",
 		"Joins, windows and timers will continue by themselves. To shorten such waits, lower the producers' timeouts, and then `Config.FailoverTimeout`.")
+	AwaitedUpstream = define("awaited-upstream", Hint, "The app is waiting for upstream app {subject} to process its input", "",
+		"Joins, windows and timers will continue when that app has caught up. If it is stopped, start it. The wait ends after five minutes without progress.")
+	HiddenUpstream = define("hidden-upstream", Hint, "The app isn't allowed to see whether the app that writes topic {subject} is behind", "",
+		"While that app is stopped, joins, windows and timers here run without its records. The detail names the missing permissions. "+
+			"Grant them with `leat topology acls --upstream APP`. The app needs no restart.")
 	LateRecords = define("late-records", Hint, "Operator {subject} has dropped {count}", "late record",
 		"Increase `Grace`, or handle the records with `Late`. If their partition had been idle, increase `IdleTimeout`. For a versioned table, keep a longer history. "+
 			"If the records are far behind, check the producers' clocks. If a record from the future made them late, reject such records with `MaxAhead`.")

@@ -15,7 +15,7 @@ type Process struct {
 	Resting bool
 	// Paused is set if the program has paused the tasks.
 	Paused bool
-	// AwaitsProducers is set during the bounded wait after a leader has gone silent, in which input is expected to wait.
+	// AwaitsProducers is set while input is expected to wait, because a leader has gone silent or an upstream app is behind.
 	AwaitsProducers bool
 	// DeployWait says why a deploy leaves this process without tasks, or is "".
 	DeployWait string

@@ -31,6 +31,14 @@ func WriteIntent(ctx context.Context, c *client.Client, app string, intent Inten
 	return Write(ctx, c, app, intentKey(app), []byte(intent), now)
 }
 
+func endedKey(app string) string { return intentKey(app) + "/ended" }
+
+// WriteEnded replaces the intent of an app with [Stopped], and adds that the app has stopped because its input had ended. The two
+// records have the same timestamp, so a later intent cancels both, whichever release writes it.
+func WriteEnded(ctx context.Context, c *client.Client, app string, now time.Time) error {
+	return writeAll(ctx, c, app, []entry{{endedKey(app), []byte("true")}, {intentKey(app), []byte(Stopped)}}, now)
+}
+
 func crashesKey(app string) string { return intentKey(app) + "/crashes" }
 
 // WriteCrashes records how many crashes in a row have preceded the process that is starting now.
@@ -42,6 +50,8 @@ func WriteCrashes(ctx context.Context, c *client.Client, app string, inRow int, 
 type Life struct {
 	Intent     Intent
 	IntentTime time.Time
+	// Ended is set if the intent comes from [WriteEnded].
+	Ended bool
 	// Crashes and CrashesTime come from the last call of [WriteCrashes].
 	Crashes     int
 	CrashesTime time.Time
@@ -49,8 +59,11 @@ type Life struct {
 
 // ReadLife returns an app's Life, which is the zero value if the app has no plan topic.
 func ReadLife(ctx context.Context, c *client.Client, app string) (life Life, err error) {
+	var endedAt time.Time
 	_, err = readIfPresent(ctx, c, app, func(r *plan.Record) error {
 		switch string(r.Key) {
+		case endedKey(app):
+			endedAt = time.UnixMilli(r.Timestamp)
 		case intentKey(app):
 			life.Intent = Intent(r.Value)
 			life.IntentTime = time.UnixMilli(r.Timestamp)
@@ -64,6 +77,7 @@ func ReadLife(ctx context.Context, c *client.Client, app string) (life Life, err
 		}
 		return nil
 	})
+	life.Ended = life.Intent == Stopped && endedAt.Equal(life.IntentTime)
 	return life, err
 }
 

@@ -12,11 +12,13 @@ package progressmeter
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/process/wiring"
 )
 
@@ -25,6 +27,8 @@ import (
 type Meter struct {
 	// Fed returns a new map with the time up to which each source has committed its input. Set it before calling Run.
 	Fed func() map[string]int64
+	// UpstreamPatience is how long tasks wait for an upstream app that makes no progress. Change it before calling Run.
+	UpstreamPatience time.Duration
 
 	cfg        wiring.Base
 	progress   []atomic.Value // a *plan.Progress for each sub-topology
@@ -44,6 +48,8 @@ func New(cfg wiring.Base) *Meter {
 		progress:  make([]atomic.Value, len(cfg.Topics.Plan().SubTopologies)),
 		signs:     signs{given: make(chan struct{}, 1)},
 		announced: newAnnouncements(),
+
+		UpstreamPatience: progress.UpstreamPatience,
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/assign"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upstream"
 	"github.com/leatlog/leat/stream/internal/topics"
 )
 
@@ -64,6 +65,7 @@ type loop struct {
 	lag               lagMeter
 	lagAt             time.Time
 	failovers         progress.Failovers
+	upstream          *upstream.Watcher
 
 	// These fields are used when this process reads its own snapshots. last is the latest snapshot, which finished at
 	// measuredAt. readAt is when the latest full snapshot began, not counting probes.
@@ -122,6 +124,10 @@ func (m *Meter) Run(ctx context.Context, limits progress.Limits, changed func())
 	if len(t.trackers) > 0 { // otherwise nothing would wait
 		t.failovers = progress.NewFailovers(m.cfg.Topics.Plan(), limits)
 	}
+	t.upstream = upstream.NewWatcher(upstream.Config{
+		Client: m.cfg.Client, App: m.cfg.App, Plan: m.cfg.Topics.Plan(), Inputs: progress.AwaitedInputs(m.cfg.Topics.Plan(), m.cfg.App),
+		Limits: limits, Patience: m.UpstreamPatience, Now: m.cfg.Now,
+	})
 	t.series = plantopic.NewSeries(m.cfg.Client, m.cfg.App, m.cfg.Now, t.logFallback)
 	defer t.series.Close()
 	defer func() { t.reports.close() }()
@@ -215,6 +221,7 @@ func (t *loop) step(ctx context.Context) time.Duration {
 // forget discards the measurement state when this process stops reading its own snapshots.
 func (t *loop) forget() {
 	t.failovers.Forget()
+	t.upstream.Forget()
 	if t.last != nil {
 		// This process's own snapshots have consumed its commit notifications, so raise one again. Otherwise a reporting
 		// process that only probes the inputs would miss those commits, and hold back watermarks for up to a minute.
@@ -271,6 +278,7 @@ func (t *loop) take(r *progress.Report) {
 func (t *loop) observeLag(r *progress.Report) {
 	t.lagAt = time.Now()
 	t.cfg.Monitor.SetFailovers(r.Failovers)
+	t.cfg.Monitor.SetUpstream(r.Upstream)
 	t.lag.observe(r, t.cfg.Topics.Layout(), t.cfg.Monitor.Owned())
 }
 
@@ -283,6 +291,9 @@ func (t *loop) measure(ctx context.Context, probe bool) *progress.Report {
 		t.committedAt = time.Now()
 	}
 	t.signs.clear()
+	if err := t.upstream.Read(ctx, !probe); err != nil && ctx.Err() == nil {
+		t.cfg.Monitor.UpstreamFailed(err)
+	}
 	fed := t.Fed()
 	s, withLag, err := t.read(ctx, layout, probe)
 	if err == nil && len(fed) > 0 {
@@ -298,12 +309,16 @@ func (t *loop) measure(ctx context.Context, probe bool) *progress.Report {
 		seen = t.failovers.Observe(s, t.measuredAt, isSilent)
 	}
 	r := &progress.Report{Program: t.program, From: t.identity, Topics: t.cfg.Watcher.Sum(), Progress: map[int]plan.Progress{}, Failovers: t.failovers.Pending}
+	r.Upstream = t.upstream.Status()
 	var horizons progress.Horizons
 	if draining && err == nil {
 		seen, horizons = seen.Draining(t.cfg.Topics.Plan(), t.cfg.App)
 	}
 	if t.cfg.Follower != nil && err == nil && len(t.trackers) > 0 {
 		seen = t.endAtCut(ctx, seen)
+	}
+	if err == nil && !t.endedAtCut { // a rebuild that ends at the cut takes no further records
+		seen = t.upstream.Hold(seen)
 	}
 	for sub, tracker := range t.trackers {
 		tracker.Ended = ended

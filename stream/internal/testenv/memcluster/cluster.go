@@ -41,6 +41,9 @@ type Cluster struct {
 	Drain      bool
 	Targets    plan.Offsets
 	Deployment *plan.Deployment
+	// Others returns the other apps that use the same topics. It may be nil. Life is what those apps find out about this one.
+	Others func() []*Cluster
+	Life   progress.UpstreamLife
 
 	plan      *plan.Physical
 	app       string
@@ -51,6 +54,7 @@ type Cluster struct {
 	trackers map[int]*progress.Tracker
 	progress map[int]plan.Progress
 	follower follower
+	upstream upstream
 	// newPartitions returns the partition count for an input or output that a deploy adds.
 	newPartitions func(topic string) int32
 }
@@ -79,6 +83,7 @@ func (c *Cluster) View(limits progress.Limits) *Cluster {
 	view.limits = limits
 	view.Commits = 0
 	view.follower = follower{}
+	view.upstream = upstream{}
 	view.trackers = make(map[int]*progress.Tracker)
 	view.progress = make(map[int]plan.Progress)
 	for _, s := range c.plan.SubTopologies {
@@ -125,7 +130,7 @@ func (c *Cluster) Poll(now time.Time) bool {
 	if len(c.trackers) == 0 && c.Rebuild == nil {
 		return false
 	}
-	snapshot := c.Snapshot(now)
+	snapshot := c.awaitUpstream(c.Snapshot(now), now)
 	if c.Rebuild != nil {
 		snapshot = c.followCut(snapshot, now)
 	}

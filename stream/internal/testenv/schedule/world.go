@@ -91,6 +91,9 @@ func NewWorld(p *plan.Physical, partitions map[string]int32, seed uint64, opts O
 		if err != nil {
 			return nil, err
 		}
+		if len(opts.Chain) > 0 {
+			cluster.Others = func() []*memcluster.Cluster { return w.clustersExcept(n) }
+		}
 		w.apps = append(w.apps, w.newApp(cluster))
 	}
 	return w, nil

@@ -1,0 +1,306 @@
+package progress
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// UpstreamPatience is how long a reader waits for an upstream app that makes no progress.
+	UpstreamPatience = 5 * time.Minute
+	// retiredAfter is how long an upstream app must have been stopped before its unread input is no longer the reader's problem.
+	retiredAfter = 24 * time.Hour
+	// calmMS is how long a lagging app's topic may be idle between two backlogs. It spans two snapshots at the slowest pace.
+	calmMS = int64(2 * LagInterval / time.Millisecond)
+)
+
+// Upstream decides how far other Leat apps have fed a reader's input topics.
+//
+// Suppose that app "crm" turns sign-ups into rows of the topic customers, and is stopped for a deploy at 12:00:00. Ben signs up at
+// 12:00:01, and orders at 12:00:02. The customers topic looks quiet, but crm's offsets show the unread sign-up. So Upstream treats
+// crm like a feed (see [Snapshot.Fed]) that has come as far as 12:00:00, which holds back proofs of order, idleness and the clock.
+// To advance that time, it follows crm's input through crm's own topics with the same rounds that a [Tracker] uses. Each round has
+// fixed offsets, so later input doesn't prolong a wait. If another app feeds crm, a round proves no more than that app has fed.
+//
+// Take the snapshots in the order of the apps, and the reader's own snapshot last. Whatever one app has committed then lies below the
+// next one's end offsets. An Upstream is not safe for concurrent use.
+type Upstream struct {
+	inputs     []string
+	patienceMS int64
+	// links has the outputs of one app after another, in the order of [FindUpstream].
+	links []*link
+}
+
+// Supply says how far upstream apps have fed one topic.
+type Supply struct {
+	// Until is a wall time. The results of all input that the apps had at that time are in the topic.
+	Until int64
+	// Behind is set while the apps work through a backlog. The topic's partitions aren't idle then, even if they were before.
+	Behind bool
+}
+
+// UpstreamLife says whether an upstream app runs. The zero value means that it does.
+type UpstreamLife struct {
+	// StoppedAt is the wall time since which the app has had no process, or 0.
+	StoppedAt int64
+	// Ended is set if the app has stopped because its input had ended.
+	Ended bool
+}
+
+// IsRetired reports whether nobody expects the app to read any more input.
+func (l UpstreamLife) IsRetired(now int64) bool {
+	return l.Ended || (l.StoppedAt != 0 && now-l.StoppedAt >= retiredAfter.Milliseconds())
+}
+
+// UpstreamWait describes an upstream app that has had unprocessed input for more than a moment.
+type UpstreamWait struct {
+	// Topic is the app's output that lacks records.
+	App, Topic string
+	// Since is the wall time at which the reader first saw the oldest unprocessed input. ProgressAt is when the app last made progress.
+	Since, ProgressAt int64
+	// Stopped is set if the app has no process, and GivenUp if the reader has stopped waiting.
+	Stopped, GivenUp bool
+}
+
+// MissingGrant describes an upstream app that the reader can't wait for, because it may not look.
+type MissingGrant struct {
+	// Topic is an output of the app. App is "" if the reader may not even find out which app that is.
+	Topic, App string
+	// Grants lists the missing permissions in words.
+	Grants string
+}
+
+// String says which grant is missing, and how to get it.
+func (m MissingGrant) String() string {
+	writer := "another Leat app"
+	if m.App != "" {
+		writer = fmt.Sprintf("app %q", m.App)
+	}
+	return fmt.Sprintf("%s writes topic %s, but this app can't wait for it without %s: ask an administrator to run `leat topology acls` with --upstream %s",
+		writer, m.Topic, m.Grants, cmp.Or(m.App, "APP"))
+}
+
+// UpstreamStatus is what a reader's health says about its upstream apps.
+type UpstreamStatus struct {
+	Waits   []UpstreamWait `json:",omitempty"`
+	Missing []MissingGrant `json:",omitempty"`
+}
+
+// NewUpstream returns an Upstream for some of a reader's input topics. It knows no apps yet.
+func NewUpstream(inputs []string, patience time.Duration) *Upstream {
+	return &Upstream{inputs: inputs, patienceMS: patience.Milliseconds()}
+}
+
+// Follow replaces the apps with a result of [FindUpstream]. Waits continue for the outputs that remain.
+func (u *Upstream) Follow(apps []UpstreamApp, now int64) {
+	var links []*link
+	for _, app := range apps {
+		for _, output := range slices.Sorted(maps.Keys(app.Stages)) {
+			l := &link{app: app.ID, output: output, progressAt: now}
+			if i := slices.IndexFunc(u.links, func(old *link) bool { return old.app == app.ID && old.output == output }); i >= 0 {
+				l = u.links[i]
+			}
+			if !slices.EqualFunc(l.stages, app.Stages[output], slices.Equal) { // a deploy has changed the way
+				l.rounds = nil
+			}
+			l.stages = app.Stages[output]
+			l.topics = app.Topics
+			links = append(links, l)
+		}
+	}
+	u.links = links
+}
+
+// Observe takes an app's next snapshot, which it retains. s is nil if the snapshot could not be read, or if the app is retired.
+func (u *Upstream) Observe(app string, s *Snapshot, life UpstreamLife, now int64) {
+	first := slices.IndexFunc(u.links, func(l *link) bool { return l.app == app })
+	if first >= 0 && s != nil {
+		s = supplied(s, u.links[:first])
+	}
+	for _, l := range u.links {
+		if l.app == app {
+			l.observe(s, life, now, u.patienceMS)
+		}
+	}
+}
+
+// Hold returns a copy of the reader's snapshot in which the inputs expect the upstream apps' outstanding records.
+func (u *Upstream) Hold(s *Snapshot) *Snapshot {
+	return supplied(s, slices.DeleteFunc(slices.Clone(u.links), func(l *link) bool { return !slices.Contains(u.inputs, l.output) }))
+}
+
+// HasFed reports whether the reader's inputs have the results of all upstream input from before a wall time, as far as the reader
+// still waits for them.
+func (u *Upstream) HasFed(until int64) bool {
+	return u.Hold(NewSnapshot(until)).fedUntil(u.inputs) >= until
+}
+
+// StalledFor returns how long an app had made no progress with its input when it was last observed.
+func (u *Upstream) StalledFor(app string) (longest time.Duration) {
+	for _, l := range u.links {
+		if l.app == app {
+			longest = max(longest, time.Duration(l.observedAt-l.progressAt)*time.Millisecond)
+		}
+	}
+	return longest
+}
+
+// Waits returns the outputs that were lacking records when their apps were last observed.
+func (u *Upstream) Waits() (waits []UpstreamWait) {
+	for _, l := range u.links {
+		if l.wait != nil {
+			waits = append(waits, *l.wait)
+		}
+	}
+	return waits
+}
+
+// supplied returns a copy of s with the supply from some links.
+func supplied(s *Snapshot, links []*link) *Snapshot {
+	held := *s
+	held.Supplied = map[string]Supply{}
+	for _, l := range links {
+		if l.isAbandoned {
+			continue
+		}
+		supply := Supply{Until: l.until, Behind: l.backlog.exists}
+		if other, isShared := held.Supplied[l.output]; isShared {
+			supply = Supply{Until: min(supply.Until, other.Until), Behind: supply.Behind || other.Behind}
+		}
+		held.Supplied[l.output] = supply
+	}
+	return &held
+}
+
+// link follows the records on their way to one output of an upstream app.
+type link struct {
+	app, output string
+	// stages and topics come from the [UpstreamApp].
+	stages [][]string
+	topics []string
+
+	// until is [Supply.Until], and rounds has the rounds that will advance it.
+	until  int64
+	rounds rounds
+	// done is how far the oldest round has come. progressAt is the last wall time at which the app made progress, or had nothing to do.
+	done       workDone
+	progressAt int64
+	observedAt int64
+	// isAbandoned is set while the reader doesn't wait for the app.
+	isAbandoned bool
+	backlog     backlog
+	// wait is nil unless the app is noticeably behind.
+	wait *UpstreamWait
+}
+
+func (l *link) observe(s *Snapshot, life UpstreamLife, now, patienceMS int64) {
+	if life.IsRetired(now) { // if the app starts again, it gets the whole patience
+		*l = link{app: l.app, output: l.output, stages: l.stages, topics: l.topics, until: now, progressAt: now, isAbandoned: true}
+		return
+	}
+	if now < max(l.until, l.progressAt) { // the clock was set back
+		*l = link{app: l.app, output: l.output, stages: l.stages, topics: l.topics, progressAt: now}
+	}
+	l.observedAt = now
+	before := l.until
+	if s != nil {
+		l.advance(s, now)
+	}
+
+	wait := UpstreamWait{App: l.app, Topic: l.output, Since: l.progressAt, ProgressAt: l.progressAt, Stopped: life.StoppedAt != 0}
+	if len(l.rounds) > 0 {
+		wait.Since = l.rounds[0].first.Began
+	}
+	if wait.Stopped { // a restart of the reader must not begin the wait again
+		wait.ProgressAt = min(wait.ProgressAt, life.StoppedAt)
+	}
+	mayHaveInput := s == nil || len(l.rounds) > 0
+	wait.GivenUp = mayHaveInput && now-wait.ProgressAt >= patienceMS
+	l.isAbandoned = wait.GivenUp
+	if wait.GivenUp {
+		l.until = now
+	}
+	l.wait = nil
+	if wait.GivenUp || (mayHaveInput && now-wait.Since > behindAfterMS) {
+		l.wait = &wait
+	}
+	l.backlog.observe(before, l.until, now)
+}
+
+// advance applies a snapshot to the rounds, and notes whether the app has made progress.
+func (l *link) advance(s *Snapshot, now int64) {
+	fed := s.fedUntil(l.stages...)
+	next := roundUntil(fed, s, l.stages)
+	next.first = s
+	if proven := l.rounds.advance(next, s, (*round).advance); proven != nil {
+		l.until = max(l.until, proven.until)
+	}
+	if len(l.rounds) == 0 {
+		l.progressAt = now
+		return
+	}
+	oldest := l.rounds[0]
+	done := workDoneIn(oldest, s, l.topics)
+	// An app that waits for its own upstream app isn't to blame. That wait has its own limit.
+	waitsItself := fed < min(s.Began-behindAfterMS, oldest.targets.Ended+behindAfterMS)
+	if done != l.done || waitsItself {
+		l.progressAt = now
+	}
+	l.done = done
+}
+
+// workDone changes whenever an app gets closer to the end of a round. Later input doesn't change it, so an app whose one task is stuck
+// makes no progress, however busy the other tasks are.
+type workDone struct {
+	targets        *Snapshot
+	offsets, calls int64
+}
+
+func workDoneIn(r *round, s *Snapshot, topics []string) workDone {
+	done := workDone{targets: r.targets}
+	for _, topic := range topics {
+		now, then := s.Topics[topic], r.targets.Topics[topic]
+		for i, p := range now[:min(len(now), len(then))] {
+			done.offsets += min(p.Committed, then[i].End)
+			if p.Calling <= r.reached {
+				done.calls += p.Calling
+			}
+		}
+	}
+	return done
+}
+
+// backlog decides [Supply.Behind].
+//
+// A feed is behind whenever it lags by two seconds. But a healthy app may always lag by more, for example because it commits every five
+// seconds, and an unused partition of its output would then hold back the reader's windows forever. So a backlog ends once the app has
+// processed the input that it had when it got going. The next backlog can begin only after a pause, in which the windows close.
+type backlog struct {
+	exists bool
+	// goal is the wall time that ends the backlog, or 0 until the app gets going.
+	goal int64
+	// calmUntil is the wall time before which no backlog begins.
+	calmUntil int64
+}
+
+// observe takes the previous and the current [Supply.Until].
+func (b *backlog) observe(before, until, now int64) {
+	switch {
+	case !IsBehind(until, now):
+		*b = backlog{}
+	case !b.exists:
+		b.exists = now >= b.calmUntil
+	case b.goal == 0 && until > before:
+		b.goal = now
+	case b.goal != 0 && until >= b.goal:
+		*b = backlog{calmUntil: now + calmMS}
+	}
+}
+
+// FailoversOf returns the failovers of an upstream app's inputs. While that app waits for its producers, its readers must wait too.
+func FailoversOf(app UpstreamApp, limits Limits) Failovers {
+	return Failovers{Topics: app.Inputs, timeout: limits.Failover}
+}
