@@ -12,11 +12,12 @@ func (w *Windows) LagMS(kind string) int64 {
 	return w.GraceMS
 }
 
-// FormerLag reconciles an operator's results with the windows downstream, after deploys have changed its [Windows.LagMS].
-// It describes the results and not the store, so it applies whether the store was kept or replaced.
+// FormerLag reconciles an operator's results with the windows downstream, after deploys have changed its [Windows.LagMS] or
+// its [Operator.WaitMS]. It describes the results and not the store, so it applies whether the store was kept or replaced.
 type FormerLag struct {
 	// MS is the greatest lag that a deploy has lowered, and Until is the turn time of the last such deploy. Up to that turn,
 	// operators downstream still allow for this lag. So they accept the results that were in flight, and wait for overdue ones.
+	// For a Suppress, Until is the turn by which it has emitted the updates that it held at the deploy.
 	MS    int64 `json:"ms,omitempty"`
 	Until int64 `json:"until,omitempty"`
 	// GraceMS is a grace period that a deploy has raised. It still applies to a join's records from before the time Closed, because

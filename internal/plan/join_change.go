@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+
+	"github.com/leatlog/leat/internal/plan/prop"
 )
 
 // The values of [JoinTerms.Kind].
@@ -56,16 +58,20 @@ func (c *JoinChange) Add(was, now JoinTerms, at int64, feedsWindows bool) {
 }
 
 // WithChangedJoins returns a copy of the plan whose [SubTopology.Graces] also cover the terms of the joins in
-// [Deployment.ChangedJoins]. Like a grace period, those terms decide how far a join's results lag behind the watermark. Other
-// joins are left out, so that their programs keep the checksum of Leat 0.2 in a rolling upgrade.
-func (p *Physical) WithChangedJoins(changed map[string]JoinChange) *Physical {
+// [Deployment.ChangedJoins], and the lowered waits of joins with tables. Like a grace period, those terms decide how far a join's
+// results lag behind the watermark. Other joins are left out, so that their programs keep the checksum of Leat 0.2 in a rolling
+// upgrade.
+func (p *Physical) WithChangedJoins(d *Deployment) *Physical {
 	out := *p
 	out.SubTopologies = slices.Clone(p.SubTopologies)
 	graces := GracesOf(p.SubTopologies)
 	for _, sub := range p.SubTopologies {
 		for _, o := range sub.Operators {
-			if _, isChanged := changed[o.Store]; isChanged {
+			if _, isChanged := d.ChangedJoins[o.Store]; isChanged {
 				graces += crc32.ChecksumIEEE(fmt.Append(nil, o.Store, o.Windows.JoinTerms(o.Layout)))
+			}
+			if o.Holds == prop.HoldsUnmatched && d.FormerLags[o.Store].MS > 0 {
+				graces += crc32.ChecksumIEEE(fmt.Append(nil, o.Store, " ", o.WaitMS))
 			}
 		}
 	}

@@ -35,7 +35,7 @@ var ErrFirstFormat = fmt.Errorf("%w, because a release from before 0.1 wrote it:
 //	 "topics":    [{"topic", "operator", "role": "source" or "sink", "key", "value", "partitions"}],
 //	 "operators": [{"name", "kind", "properties", "inputs", "topic", "formerly", "detail"}],
 //	 "stores":    [{"name", "operator", "operator_kind", "layout", "holds", "suffix", "kind", "key", "value", "window_size_ms",
-//	                "retention_ms", "windows", "ttl", "changelog", "permanent", "partitions", "sources", "types"}],
+//	                "retention_ms", "windows", "ttl", "wait_ms", "changelog", "permanent", "partitions", "sources", "types"}],
 //	 "repartitions": [{"topic", "operator", "key", "value", "partitions", "partials", "combined", "types"}],
 //	 "ledger":    {"generation", "entries", "last_cut", "retired_stores", "retired_repartitions"}}
 //

@@ -139,6 +139,7 @@ func (d draft) addStores(s *plan.SubTopology, partitions map[string]int32) {
 				store.KindLabel = o.KindLabel
 				store.Windows = o.Windows
 				store.TTL = o.TTL
+				store.WaitMS = o.WaitMS
 				store.Layout = o.Layout
 				store.Holds = o.Holds
 				store.Suffix = o.StoreSuffix

@@ -65,7 +65,7 @@ func (set *Set) UseRebuilds(rebuilds map[string]string) {
 
 // UseDeployment applies [plan.Physical.WithChangedJoins] to the plan. Call it right after [Set.UseRebuilds].
 func (set *Set) UseDeployment(d *plan.Deployment) {
-	set.cfg.Plan = set.cfg.Plan.WithChangedJoins(d.ChangedJoins)
+	set.cfg.Plan = set.cfg.Plan.WithChangedJoins(d)
 }
 
 // AssumePartitions makes [Set.LayOut] use the partition counts that a rescale is going to give some topics. Call it only

@@ -38,7 +38,7 @@ type waitAfter struct {
 	ms      int64
 }
 
-// windowLag is the lag of an operator whose results are behind by more than a fixed wait.
+// windowLag is the lag of an operator whose results are behind by more than a fixed wait, or whose wait a deploy has shortened.
 type windowLag struct {
 	node   *Node
 	former plan.FormerLag
@@ -145,6 +145,14 @@ func (l *lag) at(turn, question int64) int64 {
 	return max(plan.NoTime, least)
 }
 
+// LostLagMS returns by how much deploys have shortened the lag of the node's results.
+func (n *Node) LostLagMS(former plan.FormerLag) int64 {
+	if n.Windows == nil {
+		return max(0, former.MS-n.Wait.Milliseconds())
+	}
+	return max(0, former.MS-n.Windows.LagMS(string(n.Kind)))
+}
+
 // at adds the operator's own lag to its input's.
 func (w *windowLag) at(turn, question int64) int64 {
 	if w.question != question {
@@ -157,13 +165,19 @@ func (w *windowLag) at(turn, question int64) int64 {
 		}
 	}
 	n := w.node
-	now := turn - n.Wait.Milliseconds()
+	var lost int64
+	if turn <= w.former.Until {
+		lost = n.LostLagMS(w.former)
+	}
+	wait, behind := n.Wait.Milliseconds(), lost
+	if n.Windows == nil { // a wait counts in turn time, and a grace period in the input's event time
+		wait, behind = wait+lost, 0
+	}
+	now := turn - wait
 	if w.input != nil {
 		now = w.input.at(now, question)
 	}
-	if w.former.MS > 0 && turn <= w.former.Until {
-		now -= max(0, w.former.MS-n.Windows.LagMS(string(n.Kind)))
-	}
+	now -= behind
 	if n.Behind != nil {
 		now = n.Behind(now)
 	}

@@ -27,7 +27,7 @@ func (i *Instance) LagOf(n *graph.Node) Lag {
 
 // FormerLag returns a node's entry in [plan.Deployment.FormerLags], or the zero value.
 func (i *Instance) FormerLag(n *graph.Node) plan.FormerLag {
-	if n.Store != nil && n.Windows != nil {
+	if n.Store != nil {
 		return i.Time.deployment.FormerLags[n.Store.Name]
 	}
 	return plan.FormerLag{}

@@ -14,9 +14,15 @@ import (
 // overdueStep begins the path of an overdue timer's results, so that they sort after all other results of their turn.
 const overdueStep = math.MaxInt64
 
-// OverdueTurn returns the turn for a node's overdue timers, given the time that the input had reached at the deploy. A task that
-// was lagging resumes before that time. Call it while the operator is being opened.
-func (i *Instance) OverdueTurn(n *graph.Node, deployedAt int64) plan.Turn {
+// OverdueTurn returns the turn for the results that a narrower window, a shorter grace period or a shorter wait has made overdue.
+// Its time is plan.NoTime if there was no such deploy. A task that was lagging resumes before the time that the input had reached
+// at the deploy. Call OverdueTurn while the operator is being opened.
+func (i *Instance) OverdueTurn(n *graph.Node) plan.Turn {
+	change, _ := i.JoinChange(n)
+	deployedAt := max(change.At, i.FormerLag(n).Until)
+	if deployedAt <= 0 {
+		return plan.Turn{Time: plan.NoTime}
+	}
 	published := i.published(n)
 	return i.overdueTurn(published, min(published.Time, deployedAt))
 }

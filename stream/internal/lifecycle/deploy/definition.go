@@ -81,6 +81,9 @@ func (c *comparison) storeChanges(was, now *manifest.Store) []Difference {
 	if now.IsVersioned() {
 		changed(Safe, "the history", duration(was.RetentionMS), duration(now.RetentionMS), "versions that have been deleted won't return")
 	}
+	if was.WaitMS > 0 { // otherwise the previous wait may be unknown
+		changed(Safe, "the wait", duration(was.WaitMS), duration(now.WaitMS), "")
+	}
 	changed(Safe, "the time-to-live", was.TTL, now.TTL, "this also applies to existing rows")
 	if !was.IsReplaceable() || !now.IsReplaceable() {
 		changed(Incompatible, "its changelog", cmp.Or(was.Changelog, "none"), cmp.Or(now.Changelog, "none"), "")

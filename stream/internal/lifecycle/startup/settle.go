@@ -83,7 +83,7 @@ func (d *Deployer) IsRescaling() bool { return d.rescales && !d.result.IsSettled
 // NeedsHandover reports whether the process can't simply begin in a vacant app, because its changelogs are incomplete.
 func (d *Deployer) NeedsHandover() bool { return d.IsRebuilding() || d.IsRescaling() }
 
-// programID hashes the sub-topologies, their source topics and the [deploy.Structure].
+// programID hashes the sub-topologies, their source topics, their operators' waits and the [deploy.Structure].
 func programID(p *plan.Physical, app string) string {
 	h := fnv.New64a()
 	for i := range p.SubTopologies {
@@ -92,6 +92,11 @@ func programID(p *plan.Physical, app string) string {
 		fmt.Fprintln(h, i, topics)
 		if slices.ContainsFunc(p.SubTopologies[i].Operators, func(o plan.Operator) bool { return len(o.Rules) > 0 }) {
 			fmt.Fprintln(h, rollupinfo.Protocol)
+		}
+		for _, o := range p.SubTopologies[i].Operators {
+			if o.WaitMS > 0 { // tasks must agree on how far results can lag, see plan.FormerLag
+				fmt.Fprintln(h, o.Store, o.WaitMS)
+			}
 		}
 	}
 	fmt.Fprint(h, deploy.Structure(manifest.New(p, app, nil)))

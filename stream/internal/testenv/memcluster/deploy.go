@@ -168,7 +168,7 @@ func (d *Deploy) Adopt(rebuilt deploy.Outcome) *Cluster {
 		succession.Adopt(rebuilt)
 	}
 	deployment := deploy.Deployment(d.Program)
-	d.next.plan = d.next.plan.WithChangedJoins(deployment.ChangedJoins)
+	d.next.plan = d.next.plan.WithChangedJoins(deployment)
 	next := d.next.View(d.next.limits) // the trackers must follow that plan
 	next.Manifest = d.Program
 	next.Deployment = deployment

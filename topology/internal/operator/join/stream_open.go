@@ -23,7 +23,7 @@ func (j *streamJoiner[K, A, B, R]) Open() error {
 		return err
 	}
 	if j.unmatched != nil {
-		j.overdue = j.overdueTurn()
+		j.overdue = j.cache.I.OverdueTurn(j.node)
 		if err := j.unmatched.coverage.Open(); err != nil {
 			return err
 		}

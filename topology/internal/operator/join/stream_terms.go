@@ -133,16 +133,6 @@ func (j *streamJoiner[K, A, B, R]) openTerms() error {
 	return nil
 }
 
-// overdueTurn returns the turn for the records that a narrower window or a shorter grace period has made overdue.
-func (j *streamJoiner[K, A, B, R]) overdueTurn() plan.Turn {
-	change, _ := j.cache.I.JoinChange(j.node)
-	deployedAt := max(change.At, j.former.Until)
-	if deployedAt <= 0 {
-		return plan.Turn{Time: plan.NoTime}
-	}
-	return j.cache.I.OverdueTurn(j.node, deployedAt)
-}
-
 // keepsFormerKind reports whether an unmatched record must be dropped, as an earlier kind of join would have done. See
 // [plan.FormerLag.FirstUnmatched].
 func (j *streamJoiner[K, A, B, R]) keepsFormerKind(timestamp int64, isSecond bool) bool {

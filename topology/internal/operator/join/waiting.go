@@ -33,6 +33,8 @@ type waitingJoiner[K, V, T, R any] struct {
 	waiting   run.Record[K, V]
 	raw       []byte
 	countMiss func(timestamp int64) error
+	// overdue is the turn for the records whose deadlines a deploy has moved into the past.
+	overdue plan.Turn
 }
 
 // Compile creates the operator.
@@ -56,6 +58,7 @@ func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any
 
 func (j *waitingJoiner[K, V, T, R]) Open() error {
 	j.table = j.in.I.Tables[j.node.Tables[0]].(stores.Lookup[K, T])
+	j.overdue = j.in.I.OverdueTurn(j.node)
 	return nil
 }
 
@@ -198,7 +201,8 @@ func (j *waitingJoiner[K, V, T, R]) Fire() error {
 	w, err := j.Oldest()
 	if err == nil {
 		i := j.in.I
-		i.Stamp = i.Time.WithArrival(i.Time.Timer(j.node, j.deadline(w.Stamp.Time)-1, 0), &w.Stamp.Turn)
+		stamp := i.Time.WithArrival(i.Time.Timer(j.node, j.deadline(w.Stamp.Time)-1, 0), &w.Stamp.Turn)
+		i.Stamp = run.PostponeOverdue(stamp, j.overdue)
 		_, err = j.emitQueue(w, true)
 	}
 	return err

@@ -55,6 +55,10 @@ type EventClock struct {
 	passed int64
 	// awaited limits the time by which rows expire, see [EventClock.KeepForIdle].
 	awaited int64
+	// lostGrace is by how much deploys have shortened an aggregation's grace period, and overdue is the turn for the results that
+	// this has made overdue.
+	lostGrace int64
+	overdue   plan.Turn
 	// deletedBefore is the bound of the last deletion.
 	deletedBefore int64
 	// BehindClock is set if an upstream operator can emit records in response to wall time. IdleLimit must then wait for
@@ -99,6 +103,10 @@ func ReadClockRow(store plan.Store, key []byte) (_ statekey.ClockRow, found bool
 // Open reads the row.
 func (c *EventClock) Open() error {
 	c.i.AddClock(c.node, c.reached)
+	if w := c.node.Windows; w != nil && w.Kind != plan.JoinWindows { // a join postpones its own results, by its terms
+		c.lostGrace = c.node.LostLagMS(c.i.FormerLag(c.node))
+		c.overdue = c.i.OverdueTurn(c.node)
+	}
 	row, found, err := ReadClockRow(c.store, c.Key)
 	if !found {
 		return run.Broken(c.i, c.node.Name, err)
@@ -232,8 +240,20 @@ func (c *EventClock) CountMissed(timestamp int64) {
 // Closing returns the stamp for a window's final result. The closes argument is the event time at which the window
 // closes. If several windows close at once, their results are sorted first by the optional tie-breakers in numbers,
 // such as a session's start time, and then by key.
+//
+// If a deploy has shortened the grace period, the result may be overdue, and is then postponed. But an aggregation that doesn't
+// sort its input can have read far beyond its watermark, and the windows downstream allow only for the former grace period. So
+// no result is postponed beyond the turn that it would have had.
 func (c *EventClock) Closing(closes int64, key string, numbers ...int64) plan.Stamp {
-	return c.i.Time.WithKey(c.i.Time.Timer(c.node, c.When(closes)-1, closes), key, numbers...)
+	stamp := c.i.Time.WithKey(c.i.Time.Timer(c.node, c.When(closes)-1, closes), key, numbers...)
+	if c.lostGrace == 0 || stamp.Time >= c.overdue.Time {
+		return stamp
+	}
+	if formerly := c.When(closes+c.lostGrace) - 1; formerly < c.overdue.Time {
+		stamp.Time = formerly
+		return stamp
+	}
+	return run.PostponeOverdue(stamp, c.overdue)
 }
 
 // Hold computes the output watermark from the input watermark w, for an operator that has emitted all results up to
