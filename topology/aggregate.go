@@ -284,8 +284,8 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 		t.complain(name, complaint)
 		return op, rows, aggregate.Windows{}
 	}
-	if o.retention != 0 && o.retention < w.retention() {
-		t.mistake(name, "the retention is %v: it must be at least %v", o.retention, w.retentionText())
+	if written := w.asWritten(); o.retention != 0 && o.retention < written.retention() {
+		t.mistake(name, "the retention is %v: it must be at least %v", o.retention, written.retentionText())
 	}
 	n := &op.node
 	retention := max(o.retention, w.retention())
@@ -297,10 +297,10 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 	n.Past = prop.InWindows
 	n.Time = prop.Watermark
 	n.Windows = w.plan(o.onClose)
-	n.Detail = w.String() + ", emits on update"
+	n.Detail = w.describe() + ", emits on update"
 	if o.onClose {
 		n.Holds = prop.HoldsWindows
-		n.Detail = w.String() + ", emits on close"
+		n.Detail = w.describe() + ", emits on close"
 	}
 	if n.ReadsClock {
 		if n.ClockIdleMS == 0 {

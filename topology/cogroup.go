@@ -61,6 +61,6 @@ func (c *Cogrouped[K, A]) Aggregate[_ onUse](name string, opts ...TableOption) *
 // AggregateIn folds the records from all inputs into one aggregate per key and window. Session windows require a
 // [Merger].
 func (c *Cogrouped[K, A]) AggregateIn[_ onUse](name string, w Windows, opts ...WindowOption) *WindowedTable[K, A] {
-	g := &windowedFlow{out: c.merged(), windows: w}
+	g := c.merged().inWindows(w)
 	return newWindowedTable[K, A](g.aggregate(name, inWindows(aggregating(g.out, applyUpdate[K, A])), collect(opts)))
 }

@@ -37,7 +37,7 @@ func ExampleDays() {
 	//  <nil>
 }
 
-// The evening's last minute is reported 30 seconds after it ends, instead of waiting for the next morning's first
+// The evening's last minute is reported 40 seconds after it ends, instead of waiting for the next morning's first
 // order.
 func ExampleWallClock_windows() {
 	t := topology.New()
@@ -50,7 +50,7 @@ func ExampleWallClock_windows() {
 	// sub-topology 0: reads orders; writes report
 	//   from            orders                   topic orders
 	//     group-by-key  orders.group-by-key      <- orders
-	//   count           counts                   <- orders.group-by-key; store counts; tumbling 1m0s, grace 0s, emits on close or when idle for 30s
+	//   count           counts                   <- orders.group-by-key; store counts; tumbling 1m0s, grace 10s, emits on close or when idle for 30s
 	//     stream        counts.stream            <- counts
 	//     to            counts.stream.to.report  <- counts.stream; topic report
 	//

@@ -94,7 +94,13 @@ type windowedFlow struct {
 //
 //	perMinute := hits.GroupByKey().Window(topology.Tumbling(time.Minute).Grace(10 * time.Second))
 func (g *Grouped[K, V]) Window[_ onUse](w Windows) *WindowedGroup[K, V] {
-	return &WindowedGroup[K, V]{windowedFlow{out: g.out, windows: w}}
+	return &WindowedGroup[K, V]{*g.out.inWindows(w)}
+}
+
+// inWindows divides the records into windows, and gives those the default grace period unless the program has chosen one.
+func (s flow) inWindows(w Windows) *windowedFlow {
+	w.grace = w.grace.orDefaultFor(s)
+	return &windowedFlow{out: s, windows: w}
 }
 
 // Late returns the records that the group's aggregation drops because their windows have closed. They are still

@@ -164,6 +164,9 @@ func AppendTime() TopicOption { return option(func(o *options) { o.appendTime = 
 //   - sliding: 2 × difference + grace + 1 ms
 //   - [Days], [Weeks] and [Months]: 2, 8 or 32 days + grace
 //
+// The minimum includes only a grace period that you have set. The store extends a retention that is too short for the
+// default grace period.
+//
 // If the results go to a [Compacted] topic or a sink that upserts, the store can keep them longer. See [DiscardClosed].
 func Retention(d time.Duration) interface {
 	SourceOption

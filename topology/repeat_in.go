@@ -59,8 +59,9 @@ func (t table) repeatIn(name string, w Windows, opts []WindowOption) table {
 		top.mistake(name, "Version is %d, but the aggregation that RepeatIn repeats has version %d: raise this version too, or remove the option",
 			*o.version, *inherited)
 	}
-	if w.complaint() == "" { // otherwise the aggregation reports the mistake
-		w.grace = max(w.grace, t.windows.grace)
+	isValid := w.complaint() == "" // otherwise the aggregation reports the mistake
+	if isValid && w.grace.length < t.windows.grace.length {
+		w.grace = t.windows.grace
 	}
 	longer := &windowedFlow{out: origin.input, windows: w}
 	return longer.aggregate(name, origin.add, o)

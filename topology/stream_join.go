@@ -18,7 +18,10 @@ import (
 //
 // A deploy that changes the window keeps the join's store. A narrower window applies at once, and a wider one only to
 // records whose whole window the store still covers.
-type JoinWindows struct{ before, after, grace time.Duration }
+type JoinWindows struct {
+	before, after time.Duration
+	grace         gracePeriod
+}
 
 // Within joins records whose timestamps differ by at most d.
 func Within(d time.Duration) JoinWindows { return JoinWindows{before: d, after: d} }
@@ -36,28 +39,26 @@ func (w JoinWindows) After(d time.Duration) JoinWindows {
 }
 
 // Grace sets how far a record may lag behind the latest event time in its input partition. Records that lag further
-// are dropped and counted as late. The default is 0. You can change the grace period in a deploy, but records that
-// were already late stay late.
+// are dropped and counted as late. The default is ten seconds, as for [Windows.Grace]. It delays only the unmatched
+// records of a left or outer join. You can change the grace period in a deploy, but records that were already late stay
+// late.
 func (w JoinWindows) Grace(grace time.Duration) JoinWindows {
-	w.grace = grace
+	w.grace = chosenGrace(grace)
 	return w
 }
 
 // describe returns a description such as "from 1m0s before to 1m0s after, grace 10s".
 func (w JoinWindows) describe() string {
-	return fmt.Sprintf("from %v before to %v after, grace %v", w.before, w.after, w.grace)
+	return fmt.Sprintf("from %v before to %v after, grace %v", w.before, w.after, w.grace.length)
 }
 
 // complaint returns what is wrong with the windows, or "".
 func (w JoinWindows) complaint() string {
 	whole := func(d time.Duration) bool { return d%time.Millisecond == 0 }
-	switch {
-	case !whole(w.before) || !whole(w.after) || w.before < -w.after:
+	if !whole(w.before) || !whole(w.after) || w.before < -w.after {
 		return fmt.Sprintf("the window is from %v before to %v after: both must be whole milliseconds, and their sum must not be negative", w.before, w.after)
-	case w.grace < 0 || !whole(w.grace):
-		return fmt.Sprintf("the grace is %v: it must be whole milliseconds, and not negative", w.grace)
 	}
-	return ""
+	return w.grace.complaint()
 }
 
 // Join calls f for each pair of records, one from each stream, that have the same key and fall within the join
@@ -102,9 +103,10 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 	t.needs(given, name, kind)
 	t.complain(name, within.complaint())
 	t.settleSerdes(name, o, &a.key, &a.value, &b.value)
+	within.grace = within.grace.orDefaultFor(a, b)
 	spec.Before = within.before.Milliseconds()
 	spec.After = within.after.Milliseconds()
-	spec.Grace = within.grace.Milliseconds()
+	spec.Grace = within.grace.length.Milliseconds()
 	bucket := time.Duration(spec.Bucket()) * time.Millisecond
 	types := append(a.types(), stores.ValueTypes("values of the second stream", b.value)...)
 	holds := prop.HoldsNothing
@@ -121,7 +123,7 @@ func joinStreams[K, A, B, R any](name string, kind graph.Kind, a, b flow, within
 			Holds: holds, Time: follows, Clock: prop.NoClock, Calls: prop.NoCalls,
 		},
 	}, o, state.Spec{
-		Kind: state.Window, WindowSize: bucket, Retention: run.Total(bucket, max(within.before, 0), max(within.after, 0), within.grace),
+		Kind: state.Window, WindowSize: bucket, Retention: run.Total(bucket, max(within.before, 0), max(within.after, 0), within.grace.length),
 		KeyFormat: a.key.Name(), ValueFormat: "joined(" + a.value.Name() + "," + b.value.Name() + ")",
 	})
 	spec.Policy = op.policy

@@ -18,6 +18,8 @@ type upstream struct {
 	closingWhenIdle func(*graph.Node) (*graph.Node, bool)
 	// hasOtherWindows reports whether some of the keys come from an aggregation whose windows don't have the size.
 	hasOtherWindows func(keysOfSize) bool
+	// canBeLate is [canBeLate] for a node.
+	canBeLate func(node int) bool
 }
 
 func newUpstream(t *Topology) upstream {
@@ -32,5 +34,6 @@ func newUpstream(t *Topology) upstream {
 		releasesByTheClock: walk.Reaches(t.graph.SendersOf, releasesByTheClock),
 		closingWhenIdle:    walk.Nearest(t.graph.SendersOf, closesWhenIdle),
 		hasOtherWindows:    walk.Reaches(t.originsOfKeys, t.makesOtherWindows),
+		canBeLate:          walk.Memo(func(node int, of func(int) bool) bool { return canBeLate(&t.graph, node, of) }),
 	}
 }

@@ -138,7 +138,7 @@ func (t table) windowsOfPairs(name string, other table, halves [2]flow, forward 
 	o.discardsClosed = first.discardsClosed || second.discardsClosed
 	if first.idle != nil && second.idle != nil {
 		// After one table's result has arrived, the table with the longer grace period may still accept its first record.
-		extraGrace := (t.windows.grace - other.windows.grace).Abs()
+		extraGrace := (t.windows.grace.length - other.windows.grace.length).Abs()
 		o.idle = new(max(*first.idle, *second.idle) + extraGrace)
 	}
 	w := t.windows.Windows

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -26,7 +27,8 @@ const (
 type Windows struct {
 	kind windowKind
 	// For sessions, size is the inactivity gap. For sliding windows, it is the maximum time difference.
-	size, advance, grace time.Duration
+	size, advance time.Duration
+	grace         gracePeriod
 	// calendar is set for calendar windows. In that case, size and advance are upper bounds on a window's length.
 	calendar *plan.Calendar
 }
@@ -55,22 +57,26 @@ func Sliding(difference time.Duration) Windows {
 	return Windows{kind: slidingWindows, size: difference}
 }
 
-// Grace sets how long a window keeps accepting out-of-order records after its end, in event time. The default is 0.
-// Records that arrive later are dropped and counted, and [WindowedGroup.Late] returns them. For session and sliding
-// windows, grace is how far a record may lag behind the latest event time in its input partition.
+// Grace sets how long a window keeps accepting out-of-order records after its end, in event time. Records that
+// arrive later are dropped and counted, and [WindowedGroup.Late] returns them. For session and sliding windows, grace is
+// how far a record may lag behind the latest event time in its input partition.
+//
+// The default is ten seconds, which covers several producers that write to one partition. It is 0 for windows that
+// read only the results of other windows or of stream joins, because those are never late. With Grace(0), final results
+// appear sooner, but a record that is a millisecond out of order can be lost.
 //
 // You can change the grace period in a deploy. The change applies to open windows, and never reopens a closed one.
 func (w Windows) Grace(grace time.Duration) Windows {
-	w.grace = grace
+	w.grace = chosenGrace(grace)
 	return w
 }
 
 // closing returns how long after its End a session or sliding window accepts records.
 func (w Windows) closing() time.Duration {
 	if w.kind == sessionWindows {
-		return run.Total(w.size, w.grace)
+		return run.Total(w.size, w.grace.length)
 	}
-	return w.grace
+	return w.grace.length
 }
 
 // keep returns how long after its End the operator needs a session or sliding window.
@@ -79,7 +85,7 @@ func (w Windows) keep() time.Duration {
 		// A new record may need a window that starts just after the previous record, which can be up to size + 1 ms older.
 		// The operator finds the previous record through the window that ends with it, so it keeps that window this much
 		// longer.
-		return run.Total(w.grace, w.size, time.Millisecond)
+		return run.Total(w.grace.length, w.size, time.Millisecond)
 	}
 	return w.closing()
 }
@@ -90,7 +96,16 @@ func (w Windows) retention() time.Duration {
 	if w.kind == slidingWindows {
 		return run.Total(w.keep(), w.size)
 	}
-	return run.Total(w.size, w.grace)
+	return run.Total(w.size, w.grace.length)
+}
+
+// asWritten returns the windows without the default grace period. A program's [Retention] needn't allow for a grace period that
+// the program hasn't chosen: the store then keeps its windows that much longer.
+func (w Windows) asWritten() Windows {
+	if !w.grace.isChosen {
+		w.grace.length = 0
+	}
+	return w
 }
 
 func (w Windows) retentionText() string {
@@ -109,7 +124,7 @@ func (w Windows) retentionText() string {
 // run converts w to the form that operators use at run time.
 func (w Windows) run(retention time.Duration) aggregate.Windows {
 	return aggregate.Windows{
-		Size: w.size.Milliseconds(), Advance: w.advance.Milliseconds(), Grace: w.grace.Milliseconds(), Calendar: w.calendar,
+		Size: w.size.Milliseconds(), Advance: w.advance.Milliseconds(), Grace: w.grace.length.Milliseconds(), Calendar: w.calendar,
 		Closing: w.closing().Milliseconds(), Keep: w.keep().Milliseconds(), Retention: retention.Milliseconds(),
 		Sessions: w.kind == sessionWindows, Sliding: w.kind == slidingWindows,
 	}
@@ -127,8 +142,17 @@ func (w Windows) name() string {
 	return "hopping"
 }
 
-// String returns a description such as "tumbling 1m0s, grace 10s".
-func (w Windows) String() string { return fmt.Sprintf("%v, grace %v", w.plan(false), w.grace) }
+// String returns a description such as "tumbling 1m0s, grace 10s". Without a call to [Windows.Grace], it omits the grace period,
+// because the default depends on the input.
+func (w Windows) String() string {
+	if !w.grace.isChosen {
+		return w.plan(false).String()
+	}
+	return w.describe()
+}
+
+// describe is like String, for windows that [flow.inWindows] has given their grace period.
+func (w Windows) describe() string { return fmt.Sprintf("%v, grace %v", w.plan(false), w.grace.length) }
 
 // windowedSerde returns the serde for a windowed aggregation's result keys.
 func windowedSerde[K any](key Serde[K], w Windows) Serde[WindowedKey[K]] {
@@ -144,7 +168,7 @@ func windowedSerde[K any](key Serde[K], w Windows) Serde[WindowedKey[K]] {
 // plan converts w to the form that is recorded in the plan.
 func (w Windows) plan(onClose bool) *plan.Windows {
 	p := &plan.Windows{
-		Kind: w.name(), SizeMS: w.size.Milliseconds(), AdvanceMS: w.advance.Milliseconds(), GraceMS: w.grace.Milliseconds(), OnClose: onClose,
+		Kind: w.name(), SizeMS: w.size.Milliseconds(), AdvanceMS: w.advance.Milliseconds(), GraceMS: w.grace.length.Milliseconds(), OnClose: onClose,
 	}
 	if w.kind == sessionWindows {
 		p.GapMS = p.SizeMS
@@ -169,8 +193,6 @@ func (w Windows) complaint() string {
 		return fmt.Sprintf("the %s is %v: it must be whole milliseconds, and at least one", name, w.size)
 	case w.kind == timeWindows && invalidAdvance:
 		return fmt.Sprintf("the windows advance by %v: it must be whole milliseconds, from 1ms to the size, %v", w.advance, w.size)
-	case w.grace < 0 || !whole(w.grace):
-		return fmt.Sprintf("the grace is %v: it must be whole milliseconds, and not negative", w.grace)
 	}
-	return calendarComplaint(w.calendar)
+	return cmp.Or(w.grace.complaint(), calendarComplaint(w.calendar))
 }

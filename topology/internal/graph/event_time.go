@@ -97,7 +97,7 @@ func (e *EventTimes) lagOfResults(n *Node) *lag {
 
 func (e *EventTimes) lagOfInput(id int) *lag {
 	var lags []*lag
-	for _, input := range e.g.timeInputs(id) {
+	for _, input := range e.g.TimeInputs(id) {
 		if l := e.ofResults(input); l != nil {
 			lags = append(lags, l)
 		}
@@ -125,11 +125,11 @@ func (e *EventTimes) lagOfInput(id int) *lag {
 	return all
 }
 
-// timeInputs returns the upstream nodes that determine the event times of a node's records.
-func (g *Graph) timeInputs(id int) []int {
+// TimeInputs returns the upstream nodes that determine the event times of a node's records.
+func (g *Graph) TimeInputs(id int) []int {
 	switch n := g.Nodes[id]; {
 	case n.Role == prop.LateOutput:
-		return g.timeInputs(n.Inputs[0])
+		return g.TimeInputs(n.Inputs[0])
 	case n.Enriches:
 		return []int{n.Inputs[0]}
 	default:

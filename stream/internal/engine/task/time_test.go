@@ -199,10 +199,10 @@ func TestLoadFirst(t *testing.T) {
 // Windows wait for the results of earlier ones that are open until the clock closes them, although their partitions are idle.
 func TestResultsOfTheClockAreNotLate(t *testing.T) {
 	top := topology.New()
-	own := top.From(topic("events")).GroupByKey().Window(topology.Tumbling(50 * ms))
+	own := top.From(topic("events")).GroupByKey().Window(topology.Tumbling(50 * ms).Grace(0))
 	first := describe(own.Count("n", topology.OnWindowClose(), topology.WallClock(10*idleTime)))
 	all := first.Merge(top.From(topic("rows"))).GroupBy("all", func(string) string { return "all" })
-	describe(all.Window(topology.Tumbling(200*ms)).Count("windows", topology.OnWindowClose())).To(topic("out"))
+	describe(all.Window(topology.Tumbling(200*ms).Grace(0)).Count("windows", topology.OnWindowClose())).To(topic("out"))
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 	w.send(event{Topic: "events", At: 10})
 	w.send(event{Topic: "events", Partition: 1, At: 20})
@@ -260,7 +260,7 @@ func TestOutOfOrderAfterARestartWithUnorderedInput(t *testing.T) {
 // A task that starts with a long backlog in its repartition topic closes windows as it goes, and not only at the end.
 func TestWatermarksAreInTheBacklogOfARepartition(t *testing.T) {
 	top := topology.New()
-	describe(top.From(topic("events")).Repartition("again").GroupByKey().Window(topology.Tumbling(100*ms)).Count("n", topology.OnWindowClose())).To(topic("out"))
+	describe(top.From(topic("events")).Repartition("again").GroupByKey().Window(topology.Tumbling(100*ms).Grace(0)).Count("n", topology.OnWindowClose())).To(topic("out"))
 	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
 	readers := w.tasks[partitions:]
 	for at := int64(0); at < 3000; at += 5 {

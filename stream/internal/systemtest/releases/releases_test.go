@@ -65,6 +65,25 @@ func TestRelease(t *testing.T) {
 	}
 }
 
+// Release 0.3 had no default grace. The plan must report the new one, and keep the stores.
+func TestThePlanReportsTheDefaultGrace(t *testing.T) {
+	slow.Test(t)
+	dir := t.TempDir()
+	recording(filepath.Join("testdata", "0.3")).unpack(t, "broker", dir)
+	top := topology.New()
+	ranks(top)
+	var output strings.Builder
+	p := program.New("ranks", top)
+	p.Args = openBroker(t, dir).flags(filepath.Join(dir, "apps", "ranks"), "--plan")
+	p.Stdout = &output
+	p.Stderr = t.Output()
+	must(t, p.Run(t.Context()))
+	text := output.String()
+	if !strings.Contains(text, "keep  counts  the grace changed from 0s to 10s") || strings.Count(text, "grace") != 1 {
+		t.Errorf("want a new grace for the counts, but not for the windows that read them; the plan is:\n%s", text)
+	}
+}
+
 func (w way) test(t *testing.T, r recording) {
 	if t.Name() != quickCase {
 		slow.Test(t)

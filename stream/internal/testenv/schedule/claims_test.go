@@ -21,7 +21,7 @@ func pricesPerDay(t *testing.T) *plan.Physical {
 	return build(t, func(top *topology.Topology) {
 		prices := top.From(topic("prices"), topology.TimeGuards(0, 0)).ToTable("price")
 		top.From(topic("between")).JoinTable(prices, func(sale, price string) string { return sale + price }).
-			GroupByKey().Window(topology.Tumbling(24*time.Hour)).Reduce("days", func(a, b string) string { return a + b }, topology.OnWindowClose()).
+			GroupByKey().Window(topology.Tumbling(24*time.Hour).Grace(0)).Reduce("days", func(a, b string) string { return a + b }, topology.OnWindowClose()).
 			Stream().Map(func(k topology.WindowedKey[string], sales string) (string, string) {
 			return k.Key, fmt.Sprint((k.Start-today)/day, ":", sales)
 		}).To(topic("out"))
