@@ -477,7 +477,10 @@ func (s *step) joinStream(in *stream) *stream {
 	case op == model.JoinGlobal:
 		return in.JoinGlobal(other.global, s.key, s.join, s.options()...)
 	}
-	within := topology.Within(0).Before(ms(s.Before)).After(ms(s.After)).Grace(ms(s.Grace))
+	within := topology.Within(0).Before(ms(s.Before)).After(ms(s.After))
+	if s.namesGrace() {
+		within = within.Grace(ms(s.Grace))
+	}
 	opts := storeOptions[topology.StoreOption](s)
 	switch {
 	case s.Outer:

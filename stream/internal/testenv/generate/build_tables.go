@@ -112,7 +112,10 @@ func (s *step) windows() (w topology.Windows) {
 	case model.Months:
 		w = topology.Months(model.Zone)
 	}
-	return w.Grace(ms(s.Grace))
+	if s.namesGrace() {
+		w = w.Grace(ms(s.Grace))
+	}
+	return w
 }
 
 // fold is an Aggregate's callback. foldSecond is the callback for a Cogroup's second input.

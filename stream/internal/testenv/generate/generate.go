@@ -425,7 +425,7 @@ func (g *generator) aggregate(windowed bool) model.Step {
 	}
 	w := model.Windows{Kind: pick(g, model.Hopping, model.Hopping, model.Hopping, model.Session, model.Sliding), OnClose: !g.oneIn(3)}
 	switch {
-	case g.unit > 1 && !g.oneIn(4):
+	case g.unit >= time.Hour.Milliseconds() && !g.oneIn(4):
 		w.Kind = pick(g, model.Days, model.Days, model.Weeks, model.Months)
 	case w.Kind == model.Hopping:
 		w.Advance = g.span(1, 5, 5, 10, 20)
