@@ -287,7 +287,9 @@ func TestLateBehindACombinedCount(t *testing.T) {
 	updates.Count("updates")
 	updates.Late().To(late)
 	d := streamtest.New(t, top, streamtest.CacheBytes(0))
-	d.Input(words).Send("k", "a", time.Unix(3600, 0))
+	for range 2 { // the second record confirms the time
+		d.Input(words).Send("k", "a", time.Unix(3600, 0))
+	}
 	d.Input(words).Send("k", "b", time.Unix(1, 0))
 	if got := d.Output(late).Read(); len(got) != 1 || got[0].Key != "b" {
 		t.Errorf("the late records are %+v", got)
