@@ -48,6 +48,7 @@ type fakeTask struct {
 	commits    int64
 	internal   []internalRecord
 	changed    bool
+	scheduled  int64
 }
 
 func (f *fakeTask) Global(topic string) state.Reader { panic("no global table of " + topic) }

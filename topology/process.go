@@ -327,8 +327,9 @@ type Punctuation struct {
 // Unix epoch. f receives the stream time. If time jumps by several intervals, f runs only once. Restarts don't affect
 // the schedule. If f returns an error, the task stops.
 //
-// With [WallClock], f instead runs by the wall clock, beginning one interval after the task starts. f then receives the
-// wall time up to which the task has processed its input. Intervals below 50 ms aren't guaranteed.
+// With [WallClock], f instead runs by the wall clock, beginning one interval after the task first starts. Restarts, deploys
+// and rescales keep that schedule. If the app was down at one or more due times, f runs once. f receives the wall time up to
+// which the task has processed its input. Intervals below 50 ms aren't guaranteed.
 func Every(interval time.Duration, f func(*ProcessorContext, time.Time) error, opts ...TimerOption) Punctuation {
 	o := collect(opts)
 	timer := processor.Punctuation[ProcessorContext]{WallIdle: o.idle, Interval: interval, F: f}

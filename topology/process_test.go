@@ -64,8 +64,11 @@ func counting(opts ...topology.Option) *topology.Topology {
 	return top
 }
 
+// Schedule implements plan.ScheduleContext. The task has one schedule, which began when the driver did.
+func (f *fakeTask) Schedule(int64, int) *int64 { return &f.scheduled }
+
 // Event-time timers fire on the first record and at multiples of their interval, but only once if time skips several
-// intervals. Wall-clock timers start over after a restart.
+// intervals. Wall-clock timers keep their schedule after a restart.
 func TestProcess(t *testing.T) {
 	for _, cache := range []int{0, 1 << 20} {
 		d := newDriver(t, counting())
@@ -86,7 +89,7 @@ func TestProcess(t *testing.T) {
 			t.Error("a timer that forwarded a record did not say so")
 		}
 		d.commit()
-		d.restart() // the clock of timers begins again, stream time does not
+		d.restart()
 		d.wallTime += 500
 		d.send("in", rec("c", "x", 39))
 		d.expect("pairs: c=2 @40")

@@ -41,6 +41,8 @@ type TimerService struct {
 	next   int64
 	// byClock has the queues whose timers follow the wall clock.
 	byClock []clockQueue
+	// schedules counts the punctuations on the wall clock, by interval.
+	schedules map[int64]int
 	// isBounded is set if a rebuild has applied [Bounds] to any queue. A timer can then be due before the watermark
 	// reaches it.
 	isBounded bool
@@ -51,7 +53,14 @@ type TimerService struct {
 }
 
 func newTimerService(ctx plan.Context, at *current, time *EventTime) TimerService {
-	return TimerService{ctx: ctx, at: at, time: time, next: Never}
+	return TimerService{ctx: ctx, at: at, time: time, next: Never, schedules: map[int64]int{}}
+}
+
+// Schedule returns the schedule of a further punctuation on the wall clock. See [plan.ScheduleContext].
+func (s *TimerService) Schedule(interval int64) *int64 {
+	number := s.schedules[interval]
+	s.schedules[interval]++
+	return s.ctx.(plan.ScheduleContext).Schedule(interval, number)
 }
 
 // rankedQueue is a queue with the rank and the group of its timers, see [EventTime.Timer].

@@ -65,6 +65,8 @@ type Task struct {
 	//
 	// For a table with a time-to-live, it holds the time up to which rows have expired. Unless the table is empty, an entry
 	// for its index holds the earliest time at which another row may expire.
+	//
+	// For a punctuation on the wall clock, it holds the start of the current interval. That entry is current in all checkpoints.
 	Closed ClosedWindows `cbor:"8,keyasint,omitzero"`
 	// Tallies holds the measurements for the declared expectations. No result depends on them.
 	Tallies Tallies `cbor:"9,keyasint,omitzero"`

@@ -126,7 +126,7 @@ func (t *Task) Offsets() (offsets []Offset) {
 		if !s.hasBegun() {
 			continue
 		}
-		if offset := t.saveSource(s, taskWide); s.differsFromCommitted(&offset) {
+		if offset := t.saveSource(s, taskWide); s.differsFromCommitted(&offset) || t.lacksSchedules(s) {
 			offsets = append(offsets, offset)
 		}
 	}
@@ -177,6 +177,7 @@ func (t *Task) saveSource(s *source, taskWide checkpoint.Task) Offset {
 		Input:    s.input.save(),
 		Timeline: s.timeline.Clone(),
 	}
+	saved.Task.Closed = t.withSchedules(taskWide.Closed)
 	if t.mayLag(s) {
 		saved.Task.LatestTurn = shortened(s.latestTurn)
 	}

@@ -80,6 +80,8 @@ type eventTime struct {
 	hasAdvanced bool
 	// marks is nil until an operator asks for [plan.Context.Marks].
 	marks []int64
+	// schedules has the schedules for which the operators have asked.
+	schedules []*schedule
 }
 
 func eventTimeAt(saved *checkpoint.Task) eventTime {

@@ -16,6 +16,7 @@ import (
 // Context gives a processor access to its task. It is the implementation of topology.ProcessorContext.
 type Context struct {
 	i           *run.Instance
+	node        *graph.Node
 	operator    string
 	stores      []Store
 	tables      []any // parallel to stores
@@ -137,14 +138,11 @@ func WithSecondInput[C, K, A, B any](spec Processor[C, K, A], second run.Input[K
 func start[C any](i *run.Instance, n *graph.Node, spec *Parts[C], input *run.AnyInput) *processing[C] {
 	p := &processing[C]{Parts: *spec, node: n, in: run.NewInlet(i, n, input)}
 	p.context, p.c = spec.NewContext()
-	*p.c = Context{i: i, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys, copiers: map[Store]any{}}
+	*p.c = Context{i: i, node: n, operator: n.Name, stores: spec.Stores, outputs: spec.Outputs, keepsKeys: spec.KeepsKeys, copiers: map[Store]any{}}
 	for _, punctuation := range spec.Punctuations {
 		t := &tick[C]{Punctuation: punctuation, p: p}
 		if t.WallIdle != nil {
-			t.due = i.Ctx.WallTime() + t.Interval.Milliseconds()
-			t.clock = i.NewClock(n, t.WallIdle.Milliseconds())
-			t.clock.Repeats = true
-			i.Timers.AddByClock(t, n, t.clock)
+			addWallTick(*t)
 			continue
 		}
 		p.ticks = append(p.ticks, t)
@@ -202,21 +200,12 @@ func (t Punctuation[C]) after(now int64) int64 {
 	return (now/t.Interval.Milliseconds() + 1) * t.Interval.Milliseconds()
 }
 
-// tick is a punctuation in one task. If it follows the wall clock, it is a [run.TimerQueue].
+// tick is a punctuation in one task.
 type tick[C any] struct {
 	Punctuation[C]
 	p *processing[C]
-	// due is the next run time, in milliseconds. clock is nil in event time.
-	due   int64
-	clock *run.Clock
-}
-
-func (t *tick[C]) Due() (int64, error) { return t.due, nil }
-
-func (t *tick[C]) Fire() error {
-	now := t.clock.Now()
-	t.due = now + t.Interval.Milliseconds()
-	return t.run(now)
+	// due is the next run time, in milliseconds.
+	due int64
 }
 
 // runTicks runs the event-time punctuations that are due. They run only after one of the processor's own records, so
