@@ -45,6 +45,7 @@ func (t *Topology) plan(g *graph.Graph) *plan.Physical {
 	p.Decoded = maps.Clone(t.decoded)
 	g.FindLookups()
 	planner.linkKeyedOutputs()
+	planner.findEntitiesThatWait()
 	for _, n := range g.Nodes {
 		n.ToEntity = n.Role == prop.Sink && entityinfo.Commands.IsOfAny(t.entities, n.Topic)
 	}

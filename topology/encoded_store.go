@@ -45,6 +45,10 @@ func (s *encodedStore) SetRouting(keyFormat string, keyOf func(rowKey []byte) []
 
 func (s *encodedStore) Agent(c *ProcessorContext) plan.Agent { return s.run.Agent(&c.run) }
 
+func (*encodedStore) AwaitsUpstream(c *ProcessorContext) bool {
+	return processor.AwaitsUpstream(&c.run)
+}
+
 func (s *encodedStore) declare(t *Topology) int {
 	if _, known := t.stores[s]; !known {
 		n := graph.Node{Name: s.spec.Name, Kind: "store", Properties: processorStoreProperties, Routing: s.routing}

@@ -21,6 +21,7 @@ func (s flow) writeTo(topic *anyTopic, opts []Option) {
 	key, value := topic.records.Serdes()
 	op := s.sink(topic.name, opts)
 	op.node.Handover = !topic.noHandover
+	op.node.SendsCommands = topic.records.HoldsCommands()
 	s.t.checkWindowsFit(op.node.Name, s.node, key)
 	s.t.declare(op.node.Name, topic)
 	s.t.declareSchemas(op.node.Name, topic.name, key, value, true)
@@ -91,7 +92,7 @@ func (s *flow) filter(n *graph.Node, records *run.AnyInput, given bool, f func(r
 //	payments.SelectKey(Payment.Receiver).Repartition("by-receiver").InOrder().To(credits)
 //
 // The stream then has to wait for its slowest partition; see docs/concepts/time.md. Stateful functions receive
-// ordered input even without InOrder.
+// ordered input even without InOrder, and so do entities.
 func (s *Stream[K, V]) InOrder[_ onUse]() *Stream[K, V] {
 	op := s.out.stateless(keepingValues(pureStep("in-order", prop.SameKeys, prop.Records)), true, nil)
 	op.node.Order = prop.TimeOrder

@@ -19,12 +19,13 @@ import (
 //
 // All pending work is kept in one permanent store. Its keys have these parts (see [entityinfo.RowKey]):
 //
-//	timeout  key   name             a pendingRow
-//	parked   key   number           a pendingRow
-//	call     key   id               a pendingRow
-//	due      time  key   name       an index of the timeouts
-//	attempt  type  time  key  id    an index of the calls
-//	epoch                           an entityinfo.Epoch
+//	timeout    key   name             a pendingRow
+//	parked     key   number           a pendingRow
+//	call       key   id               a pendingRow
+//	due        time  key   name       an index of the timeouts
+//	attempt    type  time  key  id    an index of the calls
+//	last-late  key   sender           see late.go
+//	epoch                             an entityinfo.Epoch
 //
 // Suppose that a seat is held until 12:00, the payment is written at 11:59, and the app is down until 12:05. The payment
 // must come first, even if a stream has yet to turn it into a command. So a timeout fires at one of two places in the
@@ -33,7 +34,8 @@ import (
 //   - At a tick. When the task's clock ([plan.Context.Clock]) has passed the deadline, all earlier input has arrived. The
 //     task records that by writing an empty message, called a tick, to its own partition. It could fire the timeout right
 //     away, but a replay couldn't reproduce that, and the app's clock might be ahead of the cluster's.
-//   - Before a message for the same key that is too late, because its [inputTime] is at or after the deadline.
+//   - Before a message for the same key that is too late, because its [inputTime] is at or after the deadline. If
+//     earlier input may still be upstream, that message waits for the tick instead; see late.go.
 type agent struct {
 	*operator
 	c   *topology.ProcessorContext
@@ -50,6 +52,12 @@ type agent struct {
 	tickedAt int64
 	// lead is a conservative estimate of how many milliseconds the cluster's clock is ahead of the app's clock.
 	lead int64
+
+	// awaitsUpstream is set if late messages wait. That takes a stream or a saga that sends to the entity, and no other
+	// deadline downstream. hasLateSenders is false if the store has no [lastLateRow].
+	awaitsUpstream, hasLateSenders bool
+	// lateAt is the [agent.timeInOrder] of the record that runs next if that record is late, and otherwise [never].
+	lateAt int64
 
 	// epoch is the current snapshot epoch. Snapshots from other epochs are stale. It is 0 until enterEpoch runs.
 	epoch int64
@@ -83,6 +91,8 @@ func (op *operator) pendingStore() *rawStore {
 
 func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.Context) (plan.Agent, error) {
 	a := &agent{operator: op, c: c, ctx: ctx, tracer: ctx.Tracer(), due: newIndex("due"), unloadable: map[string]error{}}
+	a.awaitsUpstream = op.pending.AwaitsUpstream(c)
+	a.lateAt = never
 	a.audit.budget = &rateBudget{now: ctx.WallTime}
 	if ctx.Testing() {
 		a.audit.budget = testBudget{}
@@ -99,6 +109,9 @@ func (op *operator) newAgent(c *topology.ProcessorContext, ctx plan.Context) (pl
 	a.keptOutcomes = open(op.decided)
 	if failed != nil {
 		return nil, failed
+	}
+	if err := a.checkForLateSenders(); err != nil {
+		return nil, err
 	}
 	if err := a.openParking(); err != nil {
 		return nil, err
@@ -139,6 +152,11 @@ func (a *agent) delete(key string) error { return a.store.Delete([]byte(key), a.
 // each calls f, in key order, for every row under prefix. f must not modify the store.
 func (a *agent) each(prefix string, f func(key, name string, row *pendingRow)) error {
 	from, to := entityinfo.RowsUnder(prefix)
+	return a.eachIn(from, to, f)
+}
+
+// eachIn is like each, for a range of row keys.
+func (a *agent) eachIn(from, to []byte, f func(key, name string, row *pendingRow)) error {
 	return statekey.EachRow(a.store, from, to, func(rowKey, encoded []byte) error {
 		row := &pendingRow{}
 		err := a.decodeRow(string(rowKey), encoded, row)
@@ -150,14 +168,22 @@ func (a *agent) each(prefix string, f func(key, name string, row *pendingRow)) e
 	})
 }
 
-// Approach fires one timeout that must precede a record. If there is none, it retries a parked message.
+// Approach fires one timeout that must precede a record. If there is none, or if the record must wait for it, Approach retries a
+// parked message.
 func (a *agent) Approach(r *plan.Record) (worked bool, err error) {
 	a.lead = max(a.lead, r.Timestamp-a.ctx.WallTime())
-	switch timeout, err := a.timeoutBefore(r); {
+	a.lateAt = never
+	until, err := a.timeInOrder(r)
+	if err != nil {
+		return false, err
+	}
+	switch timeout, mayFire, err := a.timeoutBefore(r, until); {
 	case err != nil:
 		return false, err
-	case timeout.due != never:
+	case mayFire:
 		return true, a.fire(timeout)
+	case timeout.due != never:
+		a.lateAt = until
 	}
 	return a.retryParked(r.Timestamp)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -204,7 +205,7 @@ func TestStreamSendsCommandsOfAnyDepth(t *testing.T) {
 	depths := topology.NewTopic("depths", serde.String, serde.JSON[int]())
 	top := topology.New()
 	eventsource.Add(top, remarks)
-	top.From(depths).MapValues(func(levels int) eventsource.Command {
+	top.From(depths).SelectKey(strconv.Itoa).MapValues(func(levels int) eventsource.Command { // new keys add an internal topic
 		return eventsource.Command{ID: fmt.Sprint(levels), Data: Remark{nestedIn(levels-1, nil)}}
 	}).To(remarks.Commands())
 	d := streamtest.New(t, top)

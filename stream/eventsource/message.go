@@ -186,6 +186,8 @@ type Command struct {
 // a stream or in a test with package streamtest. The cluster overwrites the record timestamps, so old records are
 // fine.
 //
+// The commands that an app's streams send to one key reach the entity in time order, also after downtime.
+//
 // No caller sees these commands' errors. If the entity refuses a command, for example because the handler returns an
 // error, the command appears in [Client.Refused]. If the entity can't process it, for example because the handler
 // panics, the key is parked; see [ErrParked]. When you read the topic, Data is nil for records that aren't commands,
@@ -201,6 +203,9 @@ func (commandSerde) Name() string { return commandFormat }
 // Append doesn't limit the data's size or nesting. A stream derives its commands from stored records, so an error here would fail
 // its task at every restart. The entity refuses a command that is too large or too deep for it, and continues.
 func (s commandSerde) Append(dst []byte, c Command) ([]byte, error) {
+	if encoded, ok := c.Data.(encodedCommand); ok {
+		return append(dst, encoded...), nil
+	}
 	m, err := s.def.commandMessage(c)
 	if err != nil {
 		return dst, err
@@ -238,6 +243,22 @@ func (s commandSerde) Decode(src []byte) (c Command, err error) {
 	}
 	return c, err
 }
+
+// Relayed returns the serde for the internal topics in which package topology puts the commands of streams in order.
+func (s commandSerde) Relayed() topology.Serde[Command] { return relaySerde{s} }
+
+// relaySerde leaves a command encoded. Decoding would fail or lose data for a command that the entity must refuse, or that
+// another version of the program has sent.
+type relaySerde struct{ commands commandSerde }
+
+// encodedCommand is the Data of a [Command] from a relaySerde. It holds the whole message.
+type encodedCommand string
+
+func (relaySerde) Name() string { return "encoded(command)" }
+
+func (s relaySerde) Append(dst []byte, c Command) ([]byte, error) { return s.commands.Append(dst, c) }
+
+func (relaySerde) Decode(src []byte) (Command, error) { return Command{Data: encodedCommand(src)}, nil }
 
 // encodeCommand converts a client's command to a message, and validates it.
 func (d *definition) encodeCommand(key string, c Command) (message, error) {

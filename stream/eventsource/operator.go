@@ -89,6 +89,9 @@ func (op *operator) process(c *topology.ProcessorContext, r *topology.Record[str
 	if err := h.remember.advance(r.Time, op.def.remember); err != nil {
 		return err
 	}
+	if a.lateAt != never {
+		return h.takeLate(a.lateAt, isFromApp(r.Headers))
+	}
 	return h.take()
 }
 

@@ -196,6 +196,9 @@ func (a *agent) takeTick(key string, tick *message, appended time.Time) error {
 	switch {
 	case tick.Name == "": // a plain tick, which only advances time
 		a.ticked(tick.ID, appended)
+		if a.hasLateSenders {
+			return a.checkForLateSenders()
+		}
 		return nil
 	case tick.Entity == "": // the tick confirms one of this saga's steps
 		return a.confirmStep(key, tick, appended)

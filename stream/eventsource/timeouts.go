@@ -3,6 +3,7 @@ package eventsource
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strconv"
 	"time"
@@ -71,12 +72,12 @@ func inputTime(headers []plan.Header, appended int64) int64 {
 }
 
 // timeoutBefore returns the earliest timeout that must fire before a record; see [agent]. Its time is [never] if there is none.
-func (a *agent) timeoutBefore(r *plan.Record) (entry, error) {
+// until is the record's time. If mayFire is false, the record must wait for the timeout.
+func (a *agent) timeoutBefore(r *plan.Record, until int64) (_ entry, mayFire bool, _ error) {
 	none := entry{due: never}
-	until := inputTime(r.Headers, r.Timestamp)
 	first, err := a.due.first(a)
 	if err != nil || first.due > until {
-		return none, err
+		return none, false, err
 	}
 	var m struct {
 		Kind kind   `json:"kind"`
@@ -84,20 +85,39 @@ func (a *agent) timeoutBefore(r *plan.Record) (entry, error) {
 	}
 	switch malformed := json.Unmarshal(r.Value, &m); {
 	case m.Kind == kindTick && m.Name == "":
-		return first, nil
+		return first, true, nil
 	case malformed != nil, m.Kind == kindTick, m.Kind == kindRead: // no handler runs, so the timeout can keep waiting
-		return none, nil
-	case first.key == string(r.Key):
-		return first, nil
+		return none, false, nil
+	case first.key != string(r.Key):
+		first, err = a.firstOfKey(string(r.Key), until)
+	}
+	if err != nil || first.due > until {
+		return none, false, err
+	}
+	if !a.awaitsUpstream {
+		return first, true, nil
+	}
+	row, err := a.get(timeoutKey(first.key, first.name))
+	runsHandler := row != nil && row.Late == nil && !row.awaitsSteps()
+	return first, !runsHandler, err
+}
+
+// firstOfKey returns a key's first entry in the index of timeouts, if that is due until a time. Otherwise it returns a later entry.
+func (a *agent) firstOfKey(key string, until int64) (entry, error) {
+	late, err := a.firstLate(key)
+	if err != nil {
+		return late, err
 	}
 	var due []entry
-	err = a.each(entityinfo.RowKey(entityinfo.TimeoutRow, string(r.Key)), func(key, name string, row *pendingRow) {
-		if e := (entry{row.Due.UnixMilli(), key, name}); e.due <= until && !a.due.hidden[a.due.keyOf(e)] {
+	collect := func(key, name string, row *pendingRow) {
+		if e := (entry{row.Due.UnixMilli(), key, name}); e.due <= min(until, late.due) && !a.due.hidden[a.due.keyOf(e)] {
 			due = append(due, e)
 		}
-	})
-	if err != nil {
-		return none, err
+	}
+	from, to := entityinfo.RowsUnder(entityinfo.TimeoutRow, key)
+	lateFrom, lateTo := lateNames(key, "") // a busy key can have many of those rows
+	if err := errors.Join(a.eachIn(from, lateFrom, collect), a.eachIn(lateTo, to, collect)); err != nil {
+		return late, err
 	}
 	slices.SortStableFunc(due, func(a, b entry) int { return cmp.Compare(a.due, b.due) })
 	for _, e := range due { // a timeout that has fired and is parked still has its row, but isn't in the index
@@ -105,7 +125,7 @@ func (a *agent) timeoutBefore(r *plan.Record) (entry, error) {
 			return e, err
 		}
 	}
-	return none, nil
+	return late, nil
 }
 
 // fire handles a timeout that is due. The timeout's row is kept until its handler has succeeded, so that if the key
@@ -117,6 +137,9 @@ func (a *agent) fire(e entry) error {
 	}
 	if err = cmp.Or(err, a.due.remove(a, e)); err != nil || row == nil {
 		return err
+	}
+	if row.Late != nil {
+		return a.releaseLate(e, row)
 	}
 	h, err := a.begin(e.key, &row.Message, cmp.Or(row.Deadline, row.Due))
 	if err != nil {

@@ -201,39 +201,6 @@ func newImpatient(wait time.Duration) *eventsource.Entity[[]time.Time] {
 		Event(func(times []time.Time, e Happened) []time.Time { return append(times, e.At) })
 }
 
-func TestMergedStreamsSendTheirCommandsInOrder(t *testing.T) {
-	slow.Extra(t)
-	orders := newDiary(nil)
-	top := topology.New()
-	eventsource.Add(top, orders)
-	note := func(text string) eventsource.Command { return eventsource.Command{ID: text, Data: Do{Text: text}} }
-	payments := topology.NewTopic("payments", serde.String, serde.String)
-	placements := topology.NewTopic("placements", serde.String, serde.String)
-	top.From(payments).MapValues(note).Merge(top.From(placements).MapValues(note)).InOrder().To(orders.Commands())
-
-	c := newCluster(t)
-	write := func(topic topology.Topic[string, string], text string, age time.Duration) {
-		c.createTopic(topic.Name, nil)
-		w, err := stream.NewWriter(c.config, topic)
-		c.must(err)
-		defer w.Close()
-		c.must(w.WriteRecords(c.ctx, &topology.Record[string, string]{Key: "a", Value: text, Time: time.Now().Add(-age)}))
-	}
-	write(placements, "placed", time.Minute)
-	write(payments, "paid", time.Second)
-	app, _ := c.startTopology(top)
-	client := c.client(orders, app)
-	var notes []string
-	var err error
-	await.True(t, "both commands", func() bool {
-		notes, _, err = client.State(c.ctx, "a")
-		return err != nil || len(notes) == 2
-	})
-	if got := strings.Join(notes, ", "); got != "placed, paid" {
-		t.Errorf("the notes are %s (%v)", got, err)
-	}
-}
-
 func TestSagaThatKeepsUpHasItsExactDeadline(t *testing.T) {
 	saga := newImpatient(time.Minute)
 	s := scriptOf(t, saga)
@@ -343,14 +310,16 @@ func TestPaymentDuringAnOutageMeetsTheDeadline(t *testing.T) {
 	c.must(err)
 	defer payer.Close()
 	placed := time.Now()
-	want := map[string]string{"early": "placed, paid", "late": "placed, expired, paid", "never": "placed, expired"}
+	want := map[string]string{"early": "placed, paid", "late": "placed, expired, paid", "never": "placed, expired", "asked": "placed, paid, asked"}
 	for key := range want {
 		c.must(commands.Write(c.ctx, key, eventsource.Command{ID: "place", Data: Do{Text: "placed", Set: waits{"expired": wait}}}))
 	}
 	c.must(payer.WriteRecords(c.ctx, &topology.Record[string, string]{Key: "early", Value: "1", Time: placed}))
+	c.must(payer.WriteRecords(c.ctx, &topology.Record[string, string]{Key: "asked", Value: "3", Time: placed}))
 	stored := time.Now()
 	await.True(t, "the deadlines", func() bool { return time.Since(stored) > wait })
 	c.must(payer.Write(c.ctx, "late", "2"))
+	c.must(commands.Write(c.ctx, "asked", eventsource.Command{ID: "ask", Data: Do{Text: "asked"}})) // stored before the payment's command
 
 	client, _ = c.startApp(orders, newApp())
 	await.True(t, "the app", func() bool { return c.app.Ready() == nil })

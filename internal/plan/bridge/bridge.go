@@ -39,6 +39,8 @@ type EncodedStore[Context any] interface {
 	In(*Context) (plan.Store, error)
 	// Agent returns the current task's agent.
 	Agent(*Context) plan.Agent
+	// AwaitsUpstream reports whether the processor is an entity whose late messages must wait for earlier input.
+	AwaitsUpstream(*Context) bool
 	// SetAgent makes each task call start to create an agent, which can act even when no records arrive. Set waits if the
 	// store holds pending work during normal operation.
 	SetAgent(waits bool, start func(*Context, plan.Context) (plan.Agent, error))

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/kafka/record"
 )
 
 // This file defines the rows in an entity's stores. Package eventsource writes them, and deploys, imports, replays and
@@ -97,6 +99,18 @@ type PendingRow[M any] struct {
 	Since    time.Time `json:"since,omitzero"`
 	Attempts int       `json:"attempts,omitempty"`
 	Error    string    `json:"error,omitempty"`
+	// Late is set if a [TimeoutRow] holds no timeout, but a message that waits behind one. Deadline is then when it arrived.
+	Late *Late `json:"late,omitempty"`
+}
+
+// Late keeps what the record headers of a waiting message have said.
+type Late struct {
+	// InputTime is the time that the decision's messages inherit.
+	InputTime time.Time `json:"input_time"`
+	// Call and ReplyTo route the reply to a waiting caller. Resent is set if that caller has sent the command before.
+	Call    []byte          `json:"call,omitempty"`
+	ReplyTo []record.Header `json:"reply_to,omitempty"`
+	Resent  bool            `json:"resent,omitempty"`
 }
 
 // Step is an action that must run before a timeout may fire: either a message to an entity key, or a call.

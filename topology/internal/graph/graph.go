@@ -107,6 +107,8 @@ type Node struct {
 	Feedback bool
 	// ToEntity is set for a sink that writes the commands topic of one of the program's entities.
 	ToEntity bool
+	// SendsCommands is set for a Sink through which a stream sends commands to an entity, in this app or another one.
+	SendsCommands bool
 	// Partitions is the number of partitions of the repartition topic, or 0 if the app chooses it.
 	Partitions int32
 	// KeepsValues is set if the operator forwards records immediately, with their values unchanged, and passes only
@@ -209,6 +211,10 @@ type Node struct {
 	// they were written. AsArrived is also set if that state was updated in arrival order, in which case the records'
 	// turns don't reflect the write order.
 	InSequence, AsArrived bool
+	// Relays is set for a Repartition that puts a stream's commands in order. Its Origin is the sink that reads it.
+	Relays bool
+	// AwaitsUpstream is set for an entity whose late messages wait for earlier input that is upstream in the app.
+	AwaitsUpstream bool
 	// ByTimestamp is set for a Sink with Handover whose readers may sort the records of a key by their timestamps.
 	ByTimestamp bool
 	// HoldsResults is set if the node holds back results until the watermark passes them. Held is set if this node or an

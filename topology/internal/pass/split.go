@@ -44,6 +44,9 @@ func split(g *graph.Graph) []Problem {
 			}
 		}
 	}
+	for sink, first := range firstRelayed(g) {
+		parts.Join(first.ID, sink)
+	}
 	numbers := map[int]int{}
 	number := func(id int) int {
 		root := parts.Find(id)
@@ -118,6 +121,7 @@ func indexComplaint(n *graph.Node, storeNames map[string]bool) string {
 // checkCopartitioning groups the sources that feed the same keyed operator, and sets Keyed. The app compares their
 // partition counts at startup.
 func checkCopartitioning(g *graph.Graph) []Problem {
+	relayed := firstRelayed(g)
 	for i := range g.SubTopologies {
 		s := &g.SubTopologies[i]
 		together := walk.NewUnion(len(s.Sources))
@@ -142,6 +146,8 @@ func checkCopartitioning(g *graph.Graph) []Problem {
 		for _, n := range g.At(s.Nodes) {
 			if n.NeedsKey() {
 				gather(n)
+			} else if first := relayed[n.ID]; first != nil {
+				together.Join(gather(first), gather(n))
 			}
 		}
 		s.Copartitioned = together.Groups()

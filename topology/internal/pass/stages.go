@@ -109,6 +109,7 @@ func inputsThroughTopics(n *graph.Node, topics graph.Topics) []int {
 // the cut can affect nodes that are already placed. For example, a new copy needs every update of its table, so the table
 // becomes ordered. The pass then takes back its steps as far as the first affected node, and continues from there.
 func insertStages(g *graph.Graph) []Problem {
+	orderCommands(g)
 	s := newStager(g)
 	for s.step < len(g.Nodes) {
 		s.marks[s.step] = s.journal.mark()
@@ -266,7 +267,7 @@ func (s *stager) cut(n *graph.Node, input int, reason string) {
 	s.rewired = append(s.rewired, n)
 	s.keyed.forget(input)
 	flows := slices.Contains(n.Flows(), input)
-	name := s.nameBefore(input) + "-for-" + reason
+	name := nameBefore(s.g, input) + "-for-" + reason
 	if slices.Contains(n.Tables, input) {
 		table := s.copy(n, input, reason)
 		graph.Replace(n.Tables, input, table)
@@ -369,8 +370,8 @@ func (s *stager) copy(reader *graph.Node, id int, reason string) int {
 
 // nameBefore returns the name of the nearest store, topic or explicitly named operator at or upstream of a node.
 // Unlike an operator's default name, it is stable when the program changes.
-func (s *stager) nameBefore(id int) string {
-	switch n := s.g.Nodes[id]; {
+func nameBefore(g *graph.Graph, id int) string {
+	switch n := g.Nodes[id]; {
 	case n.Role == prop.Source, n.Role == prop.Repartition:
 		return n.Topic
 	case n.Store != nil:
@@ -378,7 +379,7 @@ func (s *stager) nameBefore(id int) string {
 	case n.Named:
 		return n.Name
 	default:
-		return s.nameBefore(n.Inputs[0])
+		return nameBefore(g, n.Inputs[0])
 	}
 }
 
@@ -386,10 +387,10 @@ func (s *stager) nameBefore(id int) string {
 // topic or copy. If that operator has no stable name, X comes from its other input.
 func (s *stager) reason(n *graph.Node, input int) string {
 	if n.Store != nil || n.Named {
-		return s.nameBefore(n.ID)
+		return nameBefore(s.g, n.ID)
 	}
 	if at := slices.IndexFunc(n.Inputs, func(other int) bool { return other != input }); at >= 0 {
-		return s.nameBefore(n.Inputs[at])
+		return nameBefore(s.g, n.Inputs[at])
 	}
 	return string(n.Kind)
 }

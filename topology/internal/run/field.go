@@ -29,7 +29,13 @@ type anySerde struct {
 	// unpack and unpacked are nil unless the serde is a [plan.Unpacker]. unpack returns a []T.
 	unpack   func(src []byte) (any, error)
 	unpacked func() Format
+	// relayed is nil unless the serde implements [encodesCommands].
+	relayed func() *anySerde
 }
+
+// encodesCommands is the serde of an entity's commands topic. Relayed returns the serde for an internal topic on the way there.
+// It passes each command on exactly as it was first encoded.
+type encodesCommands[T any] interface{ Relayed() Serde[T] }
 
 // sharesStrings is a serde that lets its caller allocate the strings within a value, as String and the JSON serdes do.
 type sharesStrings[T any] interface {
@@ -56,6 +62,9 @@ func eraseSerde[T any](s Serde[T]) *anySerde {
 	if unpacker, ok := s.(plan.Unpacker[T]); ok {
 		erased.unpack = func(src []byte) (any, error) { return unpacker.Unpack(src) }
 		erased.unpacked = func() Format { return unpacker.Unpacked() }
+	}
+	if commands, ok := s.(encodesCommands[T]); ok {
+		erased.relayed = func() *anySerde { return eraseSerde(commands.Relayed()) }
 	}
 	return erased
 }

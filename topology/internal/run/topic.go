@@ -70,6 +70,9 @@ func (spec *AnyInput) InternalSerdes() (key, value Format) {
 // Unpacks reports whether the value serde is a [plan.Unpacker].
 func (spec *AnyInput) Unpacks() bool { return spec.value.unpack != nil }
 
+// HoldsCommands reports whether the value serde is that of an entity's commands topic.
+func (spec *AnyInput) HoldsCommands() bool { return spec.value.relayed != nil }
+
 // bind returns a copy of the input whose serdes are bound to the given places. See [serde.Bind].
 func (spec *AnyInput) bind(key, value serde.Place) *AnyInput {
 	return &AnyInput{spec.Policy, spec.Records, spec.key.bind(key), spec.value.bind(value)}
@@ -77,7 +80,11 @@ func (spec *AnyInput) bind(key, value serde.Place) *AnyInput {
 
 // boundTo returns the input with its serdes bound to n's topic.
 func (t *Topic) boundTo(i *Instance, n *graph.Node) *AnyInput {
-	return t.input.bind(placeOf(i, n, true), placeOf(i, n, false))
+	input := t.input.bind(placeOf(i, n, true), placeOf(i, n, false))
+	if n.Relays {
+		input.value = input.value.relayed()
+	}
+	return input
 }
 
 // write creates a task's sink for the topic.

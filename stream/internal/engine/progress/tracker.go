@@ -95,6 +95,9 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	t := &Tracker{plan: p, app: app, sub: &p.SubTopologies[sub], limits: limits, quiet: map[string][]quiet{}}
 	t.all = p.Upstream(app, sub, func(plan.Source) bool { return true })
 	t.merged = p.Upstream(app, sub, func(s plan.Source) bool { return s.Ordered })
+	if commands := p.CommandsToAwait(sub, t.merged); commands != nil {
+		t.merged = slices.Insert(t.merged, 0, commands)
+	}
 	t.ordered = t.merged[:len(t.merged)-1] // omit the task's own sources: it can't commit them until the proof is done
 	if t.sub.ReadsClock() {
 		t.beforeClock = p.BeforeClock(app, sub)
@@ -138,7 +141,7 @@ func readsClockBehindCalls(sub *plan.SubTopology) bool {
 
 // Topics returns the full names of the topics that a snapshot must have.
 func (t *Tracker) Topics() []string {
-	topics := slices.Concat(slices.Concat(t.all, t.beforeClock)...)
+	topics := slices.Concat(slices.Concat(t.all, t.merged, t.beforeClock)...)
 	for _, s := range t.sub.Sources {
 		topics = append(topics, s.Leaders...)
 	}

@@ -22,6 +22,9 @@ func (s *EncodedStore) Agent(c *Context) plan.Agent {
 	return t.runner.agent
 }
 
+// AwaitsUpstream returns the processor's [graph.Node.AwaitsUpstream].
+func AwaitsUpstream(c *Context) bool { return c.node.AwaitsUpstream }
+
 func (s *EncodedStore) open(i *run.Instance, n *graph.Node) any {
 	return &encodedTable{store: i.Ctx.Store(n.Store.Name)}
 }

@@ -1,0 +1,54 @@
+package topology
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan/entityinfo"
+	"github.com/leatlog/leat/internal/plan/prop"
+	"github.com/leatlog/leat/internal/plan/walk"
+	"github.com/leatlog/leat/topology/internal/graph"
+)
+
+// findEntitiesThatWait sets AwaitsUpstream for each entity whose late messages should wait for earlier input. Package eventsource
+// explains why they wait.
+//
+// A message that waits is decided only after the entity's clock has advanced. By then, the app's other clocks have advanced too,
+// so the message's effects could miss a deadline downstream. An entity that is upstream of another deadline therefore doesn't wait.
+func (t *planner) findEntitiesThatWait() {
+	hasTimeouts := map[string]bool{}
+	for _, e := range t.entities {
+		hasTimeouts[e.Name] = slices.ContainsFunc(e.Types, func(t entityinfo.Type) bool { return t.Kind == entityinfo.TimeoutKind })
+	}
+	sources := map[string][]*graph.Node{}
+	sinks := map[string][]*graph.Node{}
+	var entities []*graph.Node
+	for _, n := range t.g.Nodes {
+		switch {
+		case n.Role == prop.Source:
+			sources[n.Topic] = append(sources[n.Topic], n)
+		case n.Role == prop.Sink:
+			sinks[n.Topic] = append(sinks[n.Topic], n)
+		case hasTimeouts[n.Name]:
+			entities = append(entities, n)
+		}
+	}
+	next := func(n *graph.Node) []*graph.Node {
+		if n.Role == prop.Sink {
+			return sources[n.Topic]
+		}
+		readers := t.g.At(t.g.Readers(n.ID))
+		if _, isEntity := hasTimeouts[n.Name]; isEntity {
+			readers = append(readers, sources[entityinfo.Events.Of(n.Name)]...)
+		}
+		return readers
+	}
+	for _, entity := range entities {
+		isFromElsewhere := func(sink *graph.Node) bool { return !slices.Contains(t.g.Nodes[sink.Inputs[0]].Inputs, entity.ID) }
+		hasOtherDeadlines := func(n *graph.Node) bool {
+			timeouts, isEntity := hasTimeouts[n.Name]
+			return n != entity && n.ReadsClock && (timeouts || !isEntity)
+		}
+		entity.AwaitsUpstream = slices.ContainsFunc(sinks[entityinfo.Commands.Of(entity.Name)], isFromElsewhere) &&
+			!slices.ContainsFunc(walk.From([]*graph.Node{entity}, next), hasOtherDeadlines)
+	}
+}
