@@ -2,6 +2,7 @@ package stream_test
 
 import (
 	"math"
+	"runtime/debug"
 	"runtime/metrics"
 	"testing"
 
@@ -20,6 +21,7 @@ func readCollectorSettings() collectorSettings {
 // The test changes the process's settings, so it is not parallel.
 func TestOnlyTuneGCChangesTheCollector(t *testing.T) {
 	slow.Extra(t)
+	defer debug.SetGCPercent(debug.SetGCPercent(100)) // TuneGC changes only the default
 	before := readCollectorSettings()
 	if before.limit != math.MaxInt64 {
 		t.Skip("GOMEMLIMIT is set")

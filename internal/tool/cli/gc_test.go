@@ -1,0 +1,5 @@
+package cli
+
+import "github.com/leatlog/leat/internal/testenv/slow"
+
+func init() { slow.CollectLessOften() }

@@ -1,0 +1,5 @@
+package topology_test
+
+import "github.com/leatlog/leat/internal/testenv/slow"
+
+func init() { slow.CollectLessOften() }
