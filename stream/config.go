@@ -152,7 +152,8 @@ type Config struct {
 	// see FailoverTimeout. Default: 100 ms.
 	OrderDelay time.Duration
 	// IdleTimeout is how long a fully read partition can stay silent before it counts as idle. An idle partition doesn't
-	// hold back watermarks, so windows close without it. Default: 30 seconds.
+	// hold back watermarks, so final results don't wait for it. Windows that emit updates and inner stream joins still
+	// accept its records. Default: 30 seconds.
 	IdleTimeout time.Duration
 	// FailoverTimeout is how long the app waits for producers after an input partition's leader has gone silent, as when its
 	// machine loses power. Producers hold their records until a request times out, so joins, windows and timers that depend
