@@ -89,8 +89,15 @@ type Bounds struct {
 	// If a table with a time-to-live is pinned, Closed is the time up to which its rows expire.
 	Pinned bool
 	Closed int64
+	// IdleLag is how far before Closed the serving program still accepts records, because an idle partition lags. A rebuilt
+	// store must keep those windows, or the corrections would miss the records that are in flight to them.
+	IdleLag int64
 	// Finish is set once the operator has received all of its records. It then advances to Watermark without waiting
 	// for its own watermark. If it is pinned and emits final results, it also closes the windows up to Closed.
 	Finish    bool
 	Watermark int64
 }
+
+// IdleSuffix is added to a store's name to report a second end with [Processor.Closed], while an aggregation that emits updates
+// waits for an idle partition. The windows up to that end are closed even for that partition.
+const IdleSuffix = "@idle"

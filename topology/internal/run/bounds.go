@@ -12,13 +12,15 @@ type Bounds struct {
 	lag Lag
 	// least and most are the lower and upper bounds, in event time.
 	least, most int64
+	// mostForIdle is the upper bound for an aggregation's own clock, which waits for idle partitions.
+	mostForIdle int64
 }
 
 // BoundsOf returns the bounds of a node, which have no effect until [Instance.Bound] sets them.
 func (i *Instance) BoundsOf(n *graph.Node) *Bounds {
 	own := i.nodes.byID[n.ID]
 	if own.bounds == nil {
-		own.bounds = &Bounds{lag: i.LagOf(n), least: plan.NoTime, most: Never}
+		own.bounds = &Bounds{lag: i.LagOf(n), least: plan.NoTime, most: Never, mostForIdle: Never}
 	}
 	return own.bounds
 }
@@ -34,6 +36,10 @@ func (b *Bounds) TimeAt(watermark int64) int64 {
 
 // Limit returns an event time, or the upper bound if that is earlier. A record can take an operator's time beyond the bound.
 func (b *Bounds) Limit(time int64) int64 { return min(time, b.most) }
+
+// TimeForIdle is like TimeAt, for the result of [EventTime.Awaited]. Only a record can prove that an idle partition has advanced,
+// so the lower bound doesn't apply.
+func (b *Bounds) TimeForIdle(awaited int64) int64 { return min(b.lag.At(awaited), b.mostForIdle) }
 
 // clamp limits a watermark to the bounds, so that the operator's timers respect them too. If b is nil, it returns the
 // watermark unchanged.
@@ -67,6 +73,7 @@ func (i *Instance) Bound(store string, to plan.Bounds) {
 		}
 		if to.Pinned {
 			b.most = n.Windows.NextEnd(to.Closed) + n.Windows.GraceMS - 1
+			b.mostForIdle = n.Windows.NextEnd(to.Closed-to.IdleLag) + n.Windows.GraceMS - 1
 		}
 		if to.Finish {
 			b.least = max(b.least, b.lag.At(to.Watermark))
@@ -85,6 +92,9 @@ func (i *Instance) AddClock(n *graph.Node, time func() int64) {
 		i.nodes.byID[n.ID].clock = time
 	}
 }
+
+// AddIdleClock registers a second clock for a node, which stays behind the first while the node waits for an idle partition.
+func (i *Instance) AddIdleClock(n *graph.Node, time *int64) { i.nodes.byID[n.ID].idleClock = time }
 
 // Closed implements plan.Clocked.
 //
@@ -107,6 +117,12 @@ func (i *Instance) Closed(committed func(store string) int64, tell func(store st
 		}
 		if end != plan.NoTime {
 			tell(n.Store.Name, end)
+		}
+		if n.idleClock == nil {
+			continue
+		}
+		if idleEnd := max(0, n.Windows.LastEnd(*n.idleClock-n.Windows.GraceMS)); idleEnd < end {
+			tell(n.Store.Name+plan.IdleSuffix, idleEnd)
 		}
 	}
 }

@@ -29,6 +29,8 @@ type node struct {
 	// bounds and clock are nil unless the operator follows event time, see bounds.go.
 	bounds *Bounds
 	clock  func() int64
+	// idleClock is set for an aggregation that emits updates, see [Instance.AddIdleClock].
+	idleClock *int64
 	// expiry is nil unless the operator is a table whose rows expire by event time.
 	expiry *ExpiryPosition
 	// stages lists the nearest watermark stages at or upstream of this node.

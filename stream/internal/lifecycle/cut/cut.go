@@ -402,7 +402,11 @@ func (p *Position) bounds(s *manifest.Store, finishes bool) []plan.Bounds {
 	}
 	bounds := slices.Repeat([]plan.Bounds{common}, max(tasks, int(was.Partitions))) // the topics may not exist yet
 	for i := range bounds {
-		bounds[i].Closed = p.commits.OfTask(was.Sources, i).Task.Closed.Of(was.Name)
+		closed := p.commits.OfTask(was.Sources, i).Task.Closed
+		bounds[i].Closed = closed.Of(was.Name)
+		if forIdle := closed.Of(was.Name + plan.IdleSuffix); forIdle != plan.NoTime {
+			bounds[i].IdleLag = bounds[i].Closed - forIdle
+		}
 	}
 	return bounds
 }

@@ -65,3 +65,26 @@ func TestUpdatingResultsEqualTheModelAfterPauses(t *testing.T) {
 		})
 	}
 }
+
+// The rebuild takes over a record that is in flight from a partition that was idle. It must not close that record's window before
+// the serving program has, or no correction would emit it.
+func TestRebuildKeepsTheWindowsOfAnIdlePartition(t *testing.T) {
+	check(t, Case{
+		Partitions: 3, Tail: 500, Pace: schedule.Paused, Schedule: 572991, Raises: 598,
+		Program: model.Program{
+			0: {Op: "From", Salt: 671, How: model.How{Scattered: true}},
+			1: {Op: "From", Salt: 785, How: model.How{Quiet: true}},
+			2: {Op: "GroupBy", In: []int{1}, Salt: 186},
+			3: {Op: "Aggregate", In: []int{2}, Salt: 568, Fold: "Count", Windows: model.Windows{Kind: "Hopping", Size: 5, Advance: 5}},
+			4: {Op: "To", In: []int{0}, Salt: 251},
+			5: {Op: "To", In: []int{3}, Salt: 355},
+		},
+		Input: []model.Event{
+			{Source: 1, Partition: 1, Key: "a", Value: "v11", Time: 1045},
+			{Source: 1, Partition: 1, Key: "a", Time: 1076},
+			{Source: 1, Value: "v17", Time: 1097},
+			{Key: "e", Value: "v20", Time: 1108},
+			{Source: 1, Partition: 2, Key: "e", Value: "v21", Time: 1108},
+		},
+	})
+}

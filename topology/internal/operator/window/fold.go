@@ -147,6 +147,9 @@ func Windowed[K, V, A any](spec *aggregate.Aggregation[K, V, A], i *run.Instance
 	if !spec.OnClose || n.KeepsClosed {
 		registerStoredWindows(i, n, spec.Windows, cells, clock, emitAny)
 	}
+	if !spec.OnClose {
+		i.AddIdleClock(n, &clock.Time)
+	}
 	clock.BehindClock = spec.Windows.BehindClock
 	raw := make([]byte, 0, 64)
 	return run.Sink[K, V](func(current *run.Record[K, V]) (err error) {

@@ -13,7 +13,7 @@ import (
 //   - An inner stream join moves its clock to 20:00, so that it reports its unmatched records in time and frees their memory.
 //     But its rows expire as if it were 04:00. The stored cutoff says which rows are gone.
 //
-// Either way, downstream operators and deploys see 20:00.
+// Either way, downstream operators see 20:00. So do deploys, except that a rebuild keeps the same windows; see plan.Bounds.IdleLag.
 
 // Target returns the time to which an aggregation's clock may advance, given its watermark. Call it in [run.Timed.Follow].
 func (c *EventClock) Target(watermark int64) int64 {
@@ -22,7 +22,7 @@ func (c *EventClock) Target(watermark int64) int64 {
 		return time
 	}
 	c.passed = max(c.passed, time)
-	return min(time, c.At(c.i.Time.Awaited(watermark)))
+	return min(time, c.TimeForIdle(c.i.Time.Awaited(watermark)))
 }
 
 // reached returns the time that the clock would show if it didn't wait for idle partitions.
