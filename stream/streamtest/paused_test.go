@@ -204,7 +204,7 @@ func TestInnerJoinAcceptsAnIdlePartition(t *testing.T) {
 
 // An idle partition's last record moves the watermark, even if its clock is wrong. The punctual records must still count.
 func TestUpdatingOperatorsSurviveAFastLastRecord(t *testing.T) {
-	for _, ahead := range []time.Duration{400 * 24 * time.Hour} {
+	for _, ahead := range []time.Duration{5 * time.Minute, 400 * 24 * time.Hour} {
 		top := countUploads(topology.Session(time.Second), false)
 		in := top.From(replies)
 		in.Join("pairs", in.MapValues(strings.ToUpper), topology.Within(0), func(a, _ string) string { return a }).To(uploadPairs)
