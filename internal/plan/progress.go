@@ -63,6 +63,9 @@ type InputProgress struct {
 	// Aged has, for each partition of a source with a disorder bound, an event time that the partition reached at least the
 	// idle time ago. It is 0 unless deadlines on the clock wait for the source.
 	Aged []int64 `json:",omitempty"`
+	// HasPromptWriters is set if proofs of order cover everything that other apps have yet to write to an input topic for their earlier
+	// input. The task then needn't wait for idleness after such an app has worked through a backlog.
+	HasPromptWriters bool `json:",omitempty"`
 	// DrainEnds are the offsets at which a drain stops reading an input topic, whatever the records' times are. It is nil
 	// until the drain has lasted for a moment.
 	DrainEnds []int64 `json:"-"`

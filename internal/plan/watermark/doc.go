@@ -81,7 +81,8 @@
 // Such a partition can still receive earlier records after it has been read to the end. So an ordered task waits
 // until the partition is idle, see [plan.Watermark.Expects]. In a chain of apps with little traffic, that would delay
 // every record by the idle time. A writer that is caught up and has little traffic therefore flags its records, and
-// readers treat it like an ordinary producer.
+// readers treat it like an ordinary producer. They do the same if they can see the writer's offsets, and if it holds no
+// records back. Proofs of order, idleness and the clock always wait for the writer's unread input, see progress.Upstream.
 //
 // # Input that stops
 //

@@ -40,6 +40,8 @@ type Supply struct {
 	Until int64
 	// Behind is set while the apps work through a backlog. The topic's partitions aren't idle then, even if they were before.
 	Behind bool
+	// IsPrompt is set if the apps hold nothing back, so that all further records will come from input after Until.
+	IsPrompt bool
 }
 
 // UpstreamLife says whether an upstream app runs. The zero value means that it does.
@@ -99,15 +101,15 @@ func (u *Upstream) Follow(apps []UpstreamApp, now int64) {
 	var links []*link
 	for _, app := range apps {
 		for _, output := range slices.Sorted(maps.Keys(app.Stages)) {
-			l := &link{app: app.ID, output: output, progressAt: now}
+			route := route{app: app.ID, output: output, stages: app.Stages[output], topics: app.Topics, isDelayed: app.Delayed[output]}
+			l := &link{progressAt: now}
 			if i := slices.IndexFunc(u.links, func(old *link) bool { return old.app == app.ID && old.output == output }); i >= 0 {
 				l = u.links[i]
 			}
-			if !slices.EqualFunc(l.stages, app.Stages[output], slices.Equal) { // a deploy has changed the way
+			if !slices.EqualFunc(l.stages, route.stages, slices.Equal) { // a deploy has changed the way
 				l.rounds = nil
 			}
-			l.stages = app.Stages[output]
-			l.topics = app.Topics
+			l.route = route
 			links = append(links, l)
 		}
 	}
@@ -163,25 +165,30 @@ func supplied(s *Snapshot, links []*link) *Snapshot {
 	held := *s
 	held.Supplied = map[string]Supply{}
 	for _, l := range links {
+		supply := Supply{Until: l.until, Behind: l.backlog.exists, IsPrompt: l.isPrompt}
 		if l.isAbandoned {
-			continue
+			supply = Supply{Until: FeedEnded, IsPrompt: true}
 		}
-		supply := Supply{Until: l.until, Behind: l.backlog.exists}
 		if other, isShared := held.Supplied[l.output]; isShared {
-			supply = Supply{Until: min(supply.Until, other.Until), Behind: supply.Behind || other.Behind}
+			supply = Supply{Until: min(supply.Until, other.Until), Behind: supply.Behind || other.Behind, IsPrompt: supply.IsPrompt && other.IsPrompt}
 		}
 		held.Supplied[l.output] = supply
 	}
 	return &held
 }
 
+// route is the part of an [UpstreamApp] that concerns one output.
+type route struct {
+	app, output string
+	stages      [][]string
+	topics      []string
+	isDelayed   bool
+}
+
 // link follows the records on their way to one output of an upstream app.
 type link struct {
-	app, output string
-	// stages and topics come from the [UpstreamApp].
-	stages [][]string
-	topics []string
-
+	route
+	isPrompt bool
 	// until is [Supply.Until], and rounds has the rounds that will advance it.
 	until  int64
 	rounds rounds
@@ -198,11 +205,11 @@ type link struct {
 
 func (l *link) observe(s *Snapshot, life UpstreamLife, now, patienceMS int64) {
 	if life.IsRetired(now) { // if the app starts again, it gets the whole patience
-		*l = link{app: l.app, output: l.output, stages: l.stages, topics: l.topics, until: now, progressAt: now, isAbandoned: true}
+		*l = link{route: l.route, until: now, progressAt: now, isAbandoned: true}
 		return
 	}
 	if now < max(l.until, l.progressAt) { // the clock was set back
-		*l = link{app: l.app, output: l.output, stages: l.stages, topics: l.topics, progressAt: now}
+		*l = link{route: l.route, progressAt: now}
 	}
 	l.observedAt = now
 	before := l.until
@@ -232,6 +239,7 @@ func (l *link) observe(s *Snapshot, life UpstreamLife, now, patienceMS int64) {
 
 // advance applies a snapshot to the rounds, and notes whether the app has made progress.
 func (l *link) advance(s *Snapshot, now int64) {
+	l.isPrompt = !l.isDelayed && !slices.ContainsFunc(slices.Concat(l.stages...), s.expectsBacklog)
 	fed := s.fedUntil(l.stages...)
 	next := roundUntil(fed, s, l.stages)
 	next.first = s
@@ -250,6 +258,14 @@ func (l *link) advance(s *Snapshot, now int64) {
 		l.progressAt = now
 	}
 	l.done = done
+}
+
+// expectsBacklog reports whether the last records of an input topic say that their writer is catching up, and offsets can't show when
+// it has finished.
+func (s *Snapshot) expectsBacklog(topic string) bool {
+	return !s.Supplied[topic].IsPrompt && slices.ContainsFunc(s.Topics[topic], func(p Partition) bool {
+		return p.Checkpoint.Input.Unsorted != nil && p.Checkpoint.Input.Unsorted.WriterBehind
+	})
 }
 
 // workDone changes whenever an app gets closer to the end of a round. Later input doesn't change it, so an app whose one task is stuck

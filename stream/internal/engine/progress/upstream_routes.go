@@ -19,11 +19,13 @@ type Routes struct {
 	// senders maps each topic that the app writes to the topics whose records reach it directly. needs also has the topics
 	// of the tables that those records look up.
 	senders, needs map[string][]string
+	// delayed marks the topics whose records can be held back on their way from the senders, where no offset shows them.
+	delayed map[string]bool
 }
 
 // RoutesOf returns the routes of a program.
 func RoutesOf(d *manifest.Description) Routes {
-	r := Routes{App: d.App, Inputs: d.InputTopics(), senders: map[string][]string{}, needs: map[string][]string{}}
+	r := Routes{App: d.App, Inputs: d.InputTopics(), senders: map[string][]string{}, needs: map[string][]string{}, delayed: map[string]bool{}}
 	hasTopic := func(o *manifest.Operator) bool { return d.TopicOf(*o) != "" }
 	topicsBefore := func(first []string, next func(*manifest.Operator) []string) (topics []string) {
 		for _, o := range d.WalkUntil(first, next, hasTopic) {
@@ -37,6 +39,7 @@ func RoutesOf(d *manifest.Description) Routes {
 		senders := slices.Concat(d.WritersOf(writer)...)
 		r.senders[topic] = sortedSet(r.senders[topic], topicsBefore(senders, (*manifest.Operator).Senders))
 		r.needs[topic] = sortedSet(r.needs[topic], topicsBefore(d.Dependencies(writer), d.Dependencies))
+		r.delayed[topic] = r.delayed[topic] || slices.ContainsFunc(d.SendersUntil(senders, hasTopic), func(o *manifest.Operator) bool { return mayDelay(d, o) })
 	}
 	for i := range d.Operators {
 		switch o := &d.Operators[i]; {
@@ -55,6 +58,16 @@ func RoutesOf(d *manifest.Description) Routes {
 	}
 	r.Outputs = sortedSet(r.Outputs)
 	return r
+}
+
+// mayDelay reports whether an operator can emit a record with an earlier time although the app has committed all of its input.
+func mayDelay(d *manifest.Description, o *manifest.Operator) bool {
+	if o.Role == prop.Source {
+		input := d.Input(o.Topic)
+		return input == nil || input.Feed != "" || input.DisorderMS > 0
+	}
+	holds := o.Holds != prop.HoldsNothing && o.Holds != prop.HoldsCalls
+	return holds || o.Time != prop.Timeless || o.Clock != prop.NoClock
 }
 
 func sortedSet(lists ...[]string) []string {
@@ -98,6 +111,8 @@ type UpstreamApp struct {
 	Inputs []string
 	// Topics lists the topics that the app's snapshots need: those in Stages, and those of the tables that their records look up.
 	Topics []string
+	// Delayed marks the outputs whose records the app can hold back, for example in a window.
+	Delayed map[string]bool
 }
 
 // FindUpstream returns the apps that feed some of a reader's input topics. An app comes after the apps that feed it.
@@ -159,12 +174,14 @@ func (r Routes) inputsAmong(topics []string) []string {
 
 func (r Routes) asUpstream(stages map[string][][]string) UpstreamApp {
 	var senders, needed []string
+	delayed := map[string]bool{}
 	for output, ofOutput := range stages {
 		senders = append(senders, slices.Concat(ofOutput...)...)
 		needed = append(needed, r.needs[output]...)
+		delayed[output] = r.delayed[output] || slices.ContainsFunc(slices.Concat(ofOutput...), func(topic string) bool { return r.delayed[topic] })
 	}
 	needed = walk.From(needed, func(topic string) []string { return r.needs[topic] })
-	return UpstreamApp{ID: r.App, Stages: stages, Inputs: r.inputsAmong(senders), Topics: sortedSet(senders, needed)}
+	return UpstreamApp{ID: r.App, Stages: stages, Inputs: r.inputsAmong(senders), Topics: sortedSet(senders, needed), Delayed: delayed}
 }
 
 // ForeignInputs returns the inputs that another app may write, except for those that the program has told Leat never to wait for.

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
 // routes returns an app's routes from edges such as "signups>cities". A topic with the app's prefix is internal, and "?" marks a lookup.
@@ -226,5 +228,26 @@ func TestUpstreamThatAlwaysLagsLetsPartitionsBecomeIdle(t *testing.T) {
 		if behindFor > 3*lag || !w.HasFed(w.now-(lag+1)*1000) {
 			t.Fatalf("after %d s, the topic has been behind for %d s, with %+v", second, behindFor, w.Waits())
 		}
+	}
+}
+
+func TestUpstreamIsPromptOnlyIfItsWriterIs(t *testing.T) {
+	w := newUpstreamWorld()
+	w.topics["signups"][0].Checkpoint.Input.Unsorted = &checkpoint.Unsorted{WriterBehind: true}
+	isPrompt := func() bool {
+		w.run(time.Second)
+		return w.Hold(NewSnapshot(w.now)).Supplied["cities"].IsPrompt
+	}
+	if !isPrompt() {
+		t.Error("the offsets of both apps show the end of the backlog")
+	}
+	w.apps[0].Delayed["signups"] = true
+	w.Follow(w.apps, w.now)
+	if isPrompt() {
+		t.Error("the first app may still hold records")
+	}
+	w.lives["crm"] = UpstreamLife{Ended: true}
+	if !isPrompt() {
+		t.Error("the reader waits for stragglers from an app that has ended")
 	}
 }

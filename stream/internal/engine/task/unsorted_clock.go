@@ -17,6 +17,8 @@ type unsortedClock struct {
 	time watermark.Input
 	// idle is set if the partition has become idle since its last record.
 	idle bool
+	// hasPromptWriters is the latest [plan.InputProgress.HasPromptWriters].
+	hasPromptWriters bool
 	// floor is the time to which idleness has advanced the watermark. It never affects turns.
 	floor int64
 	// aged is the latest [plan.InputProgress.Aged] that applies, or 0. nextAged applies once the input has read up to
@@ -158,7 +160,7 @@ func (c *unsortedClock) expectsStragglers() bool {
 	if c.idle || standsStill {
 		return false
 	}
-	otherAppIsCatchingUp := c.time.Behind && !c.spec.Written
+	otherAppIsCatchingUp := c.time.Behind && !c.spec.Written && !c.hasPromptWriters
 	return c.disorderMS > 0 || otherAppIsCatchingUp
 }
 
@@ -169,11 +171,21 @@ func (c *unsortedClock) watermarkAt(least, horizon int64) plan.Watermark {
 	return plan.Watermark{Time: min(least, horizon), Expects: expects, Busy: expects || least < c.latest(c.time.PartitionTime)}
 }
 
-// observe stops waiting for stragglers when the partition has become idle, which releases the waiting records.
+func (c *unsortedClock) observe(p *plan.InputProgress) bool {
+	expected := c.expectsStragglers()
+	c.hasPromptWriters = p.HasPromptWriters
+	changed := c.expectsStragglers() != expected
+	if changed {
+		c.host.markDirty()
+	}
+	return c.observeIdleness(p) || changed
+}
+
+// observeIdleness stops waiting for stragglers when the partition has become idle, which releases the waiting records.
 //
 // A partition never becomes idle if records keep arriving while its time stands still. Deadlines on the clock would wait
 // forever for its last records. So the wait also ends for the times that the partition reached an idle time ago.
-func (c *unsortedClock) observe(p *plan.InputProgress) bool {
+func (c *unsortedClock) observeIdleness(p *plan.InputProgress) bool {
 	c.learnLoadedUntil(p)
 	end, ok := c.endIn(p)
 	if c.idle || !ok {

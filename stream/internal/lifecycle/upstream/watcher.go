@@ -17,7 +17,7 @@ const (
 	// A search for upstream apps lists all topics, so the pause between two searches grows with their number. It is also at least
 	// pauseFactor times as long as the previous search took, and restFactor times longer while the reader is at rest.
 	searchPause, searchPausePerTopic = time.Second, 20 * time.Millisecond
-	pauseFactor, restFactor          = 10, 40
+	pauseFactor, restFactor          = 4, 40
 	// requestTimeout is the shortest timeout for a search or a snapshot. It grows on a slow cluster.
 	requestTimeout = 5 * time.Second
 )

@@ -189,15 +189,34 @@ func TestChainDoesNotWaitForTheIdleTime(t *testing.T) {
 	w.Settle(0)
 	expect(t, w, "a b")
 
-	// A busy writer passes on its watermark instead.
+	// The writer's offsets show when it has finished a backlog.
+	writeBacklogs(w)
+	if n := len(w.Topics["out"][0]); n != 3002 || w.OutOfOrder > 0 {
+		t.Errorf("the reader has %d of 3002 records, and %d were out of order", n, w.OutOfOrder)
+	}
+}
+
+func writeBacklogs(w *schedule.World) {
 	for round := range int64(3) {
 		for n := range int64(1000) {
 			w.Write("in", int32(n%2), at(10+1000*round+n, "any", "c"))
 		}
 		w.Settle(0)
 	}
-	if n := len(w.Topics["out"][0]); n < 1990 || n == 3002 || w.OutOfOrder > 0 {
-		t.Errorf("the reader has %d of 3002 records, and %d were out of order: want all that the writer has promised, and no more", n, w.OutOfOrder)
+}
+
+// A delay's records aren't in any topic, so the reader has only the busy writer's watermark to go by.
+func TestChainWaitsForABusyWriterThatHoldsRecords(t *testing.T) {
+	delays := build(t, func(top *topology.Topology) {
+		due := func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Millisecond) }
+		top.From(topic("in")).Delay("delay", due).To(topic("between"))
+	})
+	w := start(t, map[string]int32{"in": 2, "between": 1, "out": 1}, delays, sorts(t))
+	w.Settle(0)
+	writeBacklogs(w)
+	written := len(w.Topics["between"][0])
+	if n := len(w.Topics["out"][0]); n < 1980 || n == written || w.OutOfOrder > 0 {
+		t.Errorf("the reader has %d of %d records, and %d were out of order: want all that the writer has promised, and no more", n, written, w.OutOfOrder)
 	}
 }
 
