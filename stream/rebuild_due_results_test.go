@@ -32,8 +32,8 @@ func TestCutoverAfterRowsHaveExpiredOnlyInTheRebuild(t *testing.T) {
 	r.expectFailure(r.start(program(2), patient), "results that were due")
 
 	old = r.start(program(1), patient)
-	r.produce(r.in, row("1", "new", minute(31)))
-	await.True(t, "the first version has read on", func() bool { return r.hasRead(4) })
+	r.produce(r.in, row("0", "new", minute(30)), row("1", "new", minute(31)), row("1", "new", minute(31))) // confirms both steps
+	await.True(t, "the first version has read on", func() bool { return r.hasRead(6) })
 	next := r.start(program(2), patient)
 	r.awaitReady(next)
 	old.stop()

@@ -27,7 +27,8 @@ func TestRepeatInCountsLateRecordsInOpenWindows(t *testing.T) {
 	slow.Extra(t)
 	const grace = 10 * time.Minute
 	top := topology.New()
-	byPage := top.From(in).GroupBy("by-page", topology.Identity)
+	everyStepCounts := topology.TimeGuards(0, 0) // the records are 25 minutes apart, and each of them decides what is late
+	byPage := top.From(in, everyStepCounts).GroupBy("by-page", topology.Identity)
 	minutes := byPage.Window(topology.Tumbling(time.Minute).Grace(grace)).Count("minutes", topology.OnWindowClose())
 	hours := minutes.RepeatIn("hours", topology.Tumbling(time.Hour))
 	minutes.To(levelTopic("minutes"))
@@ -103,10 +104,10 @@ func TestDeployOfRepeatIn(t *testing.T) {
 		before, after *topology.Topology
 		want          int64
 	}{
-		"added":             {program(1, nil), program(1, repeatIn), 4},
-		"replaces Rewindow": {program(1, rewindow), program(2, repeatIn), 8},
-		"back to Rewindow":  {program(2, repeatIn), program(1, rewindow), 3},
-		"inherits version":  {program(1, repeatIn), program(2, repeatIn), 8},
+		"added":             {program(1, nil), program(1, repeatIn), 5},
+		"replaces Rewindow": {program(1, rewindow), program(2, repeatIn), 10},
+		"back to Rewindow":  {program(2, repeatIn), program(1, rewindow), 4},
+		"inherits version":  {program(1, repeatIn), program(2, repeatIn), 10},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := streamtest.New(t, c.before)
@@ -115,7 +116,7 @@ func TestDeployOfRepeatIn(t *testing.T) {
 					d.Input(in).Send("visitor", "/", firstDay.Add(minute*time.Minute))
 				}
 			}
-			send(1, 30, 5)
+			send(1, 30, 30, 5)
 			if name == "replaces Rewindow" && d.Deploy(program(1, repeatIn)) == nil {
 				t.Fatal("the deploy has kept the hours, which lack the open minute")
 			}

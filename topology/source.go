@@ -148,7 +148,7 @@ func MovesTime[V any](f func(V) bool) SourceOption {
 //     reported, but doesn't advance its partition's time. The default is one hour.
 //   - jump limits how far a single record may advance its partition's time. A larger step, like a partition's first record,
 //     is processed at its own time, but closes windows only when the next record confirms it, or when the partition is idle. The
-//     default is one minute.
+//     default is one minute, or the source's [Disorder] if that is longer.
 //
 // Pass 0 to disable a check. Which records are late never depends on the wall clock, so a replay drops the same ones.
 func TimeGuards(ahead, jump time.Duration) SourceOption {
@@ -157,7 +157,7 @@ func TimeGuards(ahead, jump time.Duration) SourceOption {
 
 // guardsOf validates and returns the limits set by [TimeGuards], or their defaults.
 func (t *Topology) guardsOf(source string, o *options) plan.Guards {
-	ahead, jump := time.Hour, time.Minute
+	ahead, jump := time.Hour, max(time.Minute, o.disorder)
 	if o.guards != nil {
 		ahead, jump = o.guards[0], o.guards[1]
 	}

@@ -72,11 +72,11 @@ func TestDistinctKeysExpire(t *testing.T) {
 	top := topology.New()
 	top.From(in).Distinct("seen", 10*ms)
 	d := newDriver(t, top)
-	for i, key := range []string{"a", "b", "c"} {
+	for i, key := range []string{"a", "b", "c", "d"} { // keys expire up to the time of the last record but one
 		d.send("in", rec(key, "1", int64(10*i)))
 		d.commit()
 	}
-	if got, want := d.tasks[0].stores["seen"].rows(), []string{"10/b", "20/c"}; !slices.Equal(got, want) {
+	if got, want := d.tasks[0].stores["seen"].rows(), []string{"10/b", "20/c", "30/d"}; !slices.Equal(got, want) {
 		t.Errorf("rows %q, want %q", got, want)
 	}
 }

@@ -64,10 +64,10 @@ func countInWindows() *topology.Topology {
 
 func TestLateRecord(t *testing.T) {
 	d := streamtest.New(t, countInWindows())
-	for _, n := range []int{0, 3, 1, 7, 2} {
+	for _, n := range []int{4, 5, 3, 6, 2} {
 		d.Input(sales).Send("latte", Sale{Time: minute(n)}, minute(10))
 	}
-	expect(t, d, fiveMinutes, "latte 3")
+	expect(t, d, fiveMinutes, "latte 2")
 	if late := d.Late("counts"); len(late) != 1 || !late[0].Time.Equal(minute(2)) {
 		t.Errorf("got the late records %v, want the one of 12:02", late)
 	}

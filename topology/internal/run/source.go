@@ -35,9 +35,10 @@ type source struct {
 
 	// peeked is the record that EventTime most recently decoded. It saves Process from decoding that record again.
 	peeked *plan.Record
-	// postponed is a temporary error that EventTime ran into. The task then chose the next record without knowing its
-	// time, so Process must fail even if the cause has cleared up. Otherwise the record could be processed out of order.
-	postponed error
+	// postponed is a temporary error that EventTime ran into at the offset postponedAt. The task then chose the next record without
+	// knowing its time, so Process must fail there even if the cause has cleared up. Otherwise the record could be processed out of order.
+	postponed   error
+	postponedAt int64
 	// ids is nil unless a serde of the topic has a schema.
 	ids *plan.SchemaIDs
 	// keyOnly is the scratch record that forSerdes returns for a partial aggregate.
@@ -175,14 +176,17 @@ func (s *source) read(record *plan.Record) error {
 func (s *source) eventTime(record *plan.Record) (int64, bool) {
 	s.peeked = nil
 	if err := decodeRecord(s.index, record.Offset, s, record); err != nil || s.envelope.Time.UnixMilli() > s.latest() {
-		if errors.Is(err, plan.ErrTemporary) {
+		if errors.Is(err, plan.ErrTemporary) && !s.isPostponed(record.Offset) {
 			s.postponed = err
+			s.postponedAt = record.Offset
 		}
-		return plan.NoTime, s.postponed == nil // Process will hit the same error and apply the policy
+		return plan.NoTime, !s.isPostponed(record.Offset) // Process will hit the same error and apply the policy
 	}
 	s.peeked = record
 	return s.advanceTo, true
 }
+
+func (s *source) isPostponed(offset int64) bool { return s.postponed != nil && offset >= s.postponedAt }
 
 // process implements [Instance.Process] for this source.
 func (s *source) process(records []plan.Record) (int, error) {
@@ -231,7 +235,7 @@ func processRecord(index int, offset int64, s *source) (done bool, err error) {
 	i := s.I
 	r := s.envelope
 	switch {
-	case s.postponed != nil:
+	case s.isPostponed(offset):
 		err = s.postponed
 	case s.peeked == i.record:
 	case s.isolating:

@@ -117,7 +117,7 @@ func (in *topicInput) examine(head *plan.Record) {
 // judgeStep decides on the head's step as far as the fetched records allow, and asks for more records if they don't suffice.
 func (in *topicInput) judgeStep(h *examinedHead) {
 	step := watermark.NewStep(h.step, in.spec.Guards)
-	verdict := in.lookAhead(&step)
+	verdict, mayLearnMore := in.lookAhead(&step)
 	ahead := in.host.aheadOfClock(h.step.Jump)
 	isAheadOfClock := ahead > in.spec.Guards.JumpMS
 	isPatient := isAheadOfClock && in.host.cfg.WallTime()-h.since < successorWaitMS
@@ -126,7 +126,7 @@ func (in *topicInput) judgeStep(h *examinedHead) {
 	case verdict != watermark.Confirmed && isAheadOfClock && step.IsContradicted():
 		verdict = watermark.Wrong
 		h.state = decided
-	case verdict != watermark.Undecided, len(in.buffer.records) > watermark.Lookahead, in.buffer.reachedLimit():
+	case !mayLearnMore:
 		h.state = decided
 	case in.buffer.caughtUp && !isPatient:
 		h.state = lastRecords
@@ -143,8 +143,9 @@ func (in *topicInput) judgeStep(h *examinedHead) {
 	}
 }
 
-// lookAhead shows the fetched records after the head to a step, until they lead to a verdict.
-func (in *topicInput) lookAhead(step *watermark.Step) watermark.Verdict {
+// lookAhead shows the fetched records after the head to a step, until they lead to a verdict. mayLearnMore is set if fetching further
+// records can help. It can't if one of them is undecodable for now, for example during an outage of the schema registry.
+func (in *topicInput) lookAhead(step *watermark.Step) (_ watermark.Verdict, mayLearnMore bool) {
 	records := in.buffer.first(1 + watermark.Lookahead)
 	key := records[0].Key
 	for i := 1; i < len(records); i++ {
@@ -152,12 +153,13 @@ func (in *topicInput) lookAhead(step *watermark.Step) watermark.Verdict {
 		if in.isLoadedFirst(r) {
 			continue
 		}
-		eventTime, _ := in.host.eventTime(in.index, r)
-		if verdict := step.Add(eventTime, r.Timestamp, key != nil && bytes.Equal(r.Key, key)); verdict != watermark.Undecided {
-			return verdict
+		eventTime, isKnown := in.host.eventTime(in.index, r)
+		verdict := step.Add(eventTime, r.Timestamp, key != nil && bytes.Equal(r.Key, key))
+		if verdict != watermark.Undecided || !isKnown {
+			return verdict, false
 		}
 	}
-	return watermark.Undecided
+	return watermark.Undecided, len(records) <= watermark.Lookahead && !in.buffer.reachedLimit()
 }
 
 // latest returns a partition's time including an unconfirmed step, unless that step leads far into the future.

@@ -99,10 +99,10 @@ func (in *topicInput) mayPrecede(turn plan.Turn, isOwn bool) bool {
 	}
 }
 
-// examinedUntil counts a head with an undecided step, and the records behind it, as examined. An offset snapshot can then
-// show that no further record follows, which lets other inputs continue.
+// examinedUntil counts the partition's last records as examined, even though they leave a step undecided. An offset snapshot
+// can then show that no further record follows, which lets earlier heads of other inputs run.
 func (in *topicInput) examinedUntil() (int64, bool) {
-	if in.examined.isUndecided() {
+	if in.examined.state == lastRecords {
 		return in.buffer.end, true
 	}
 	return in.buffer.offset(), true

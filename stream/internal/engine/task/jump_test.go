@@ -134,3 +134,28 @@ func (w *world) sendToAll(e event) {
 		w.send(e)
 	}
 }
+
+// A price's first record is fetched, but the transaction marker after it isn't yet. The later order must not overtake the price.
+func TestStepThatAwaitsItsChunkIsNotOvertaken(t *testing.T) {
+	top := topology.New()
+	top.From(topic("events")).JoinTable(top.From(topic("rows")).ToTable("table"), pair).To(topic("out"))
+	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
+	w.send(event{Topic: "rows", Value: "price", At: 1})
+	w.send(event{Topic: "events", Value: "order", At: 2})
+	p := w.tasks[0]
+	for source, spec := range p.sub.Sources {
+		if spec.Name == "rows" {
+			p.Add(source, w.log[partition{"rows", 0}], 1, -1)
+			p.next[source] = 1
+		} else {
+			w.fetch(p, source, 1)
+		}
+	}
+	for range 10 {
+		w.now += 60
+		w.poll()
+		w.run(p, 1000)
+	}
+	w.settle(time.Second)
+	w.expect([]string{"order+price"})
+}
