@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/leatlog/leat/internal/plan/metric"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/rollup"
@@ -302,6 +303,7 @@ func TestReceiverWithAWrongClock(t *testing.T) {
 	t.Run("by years closes no windows", func(t *testing.T) {
 		const years = 70 * 365 * 24 * 3600
 		r := newRig(t, 1, oneRule(rollup.Count))
+		sealed.Open(r.Driver).Cluster().Present = noon + 60*minute // as in an app, which has a real clock
 		r.live(point("x", 10, 1))
 		r.live(point("clock", years, 0))
 		r.pass(15, 50)

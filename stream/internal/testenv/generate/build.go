@@ -275,7 +275,7 @@ func (s *step) build() {
 
 func (s *step) sourceOptions() []topology.SourceOption {
 	list := []topology.SourceOption{s.version()}
-	if s.Ahead != defaultAhead || s.Jump != defaultJump {
+	if s.Ahead != defaultAhead || s.Jump != max(defaultJump, s.Disorder) {
 		list = append(list, topology.TimeGuards(ms(s.Ahead), ms(s.Jump)))
 	}
 	if s.How.EventTime {

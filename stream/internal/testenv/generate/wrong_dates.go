@@ -70,7 +70,7 @@ func (c *Case) useDefaultGuards(seed uint64) {
 	for id := range c.Program {
 		if s := &c.Program[id]; s.Op == model.From {
 			s.Ahead = defaultAhead
-			s.Jump = defaultJump
+			s.Jump = max(defaultJump, s.Disorder)
 		}
 	}
 	c.Input = slices.Clone(c.Input)

@@ -4,7 +4,9 @@
 package memcluster
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -31,6 +33,8 @@ type Cluster struct {
 	Rebuild *Rebuild
 	// Commits is the number of commits so far.
 	Commits int
+	// Present is the time beyond which event times lie in the future, in milliseconds since the epoch. If it is 0, none does.
+	Present int64
 	// Backlog makes feeds report that further records are on their way.
 	Backlog bool
 	// Ended is set while the input counts as ended, see [progress.Tracker].
@@ -102,6 +106,7 @@ func (c *Cluster) Configure(cfg *worker.Config) *worker.Config {
 	cfg.App = c.app
 	cfg.Plan = c.plan
 	cfg.Drain = c.Drain
+	cfg.Present = func() int64 { return cmp.Or(c.Present, math.MaxInt64) }
 	cfg.Targets = func() plan.Offsets { return c.Targets }
 	cfg.Deployment = func() *plan.Deployment { return c.Deployment }
 	cfg.Provenance = func(client.Partition, int64) checkpoint.Provenance {

@@ -37,7 +37,8 @@ func TestCostOfARecordWithAHundredProcesses(t *testing.T) {
 		send := func(n int) {
 			w.Write("in", int32(n%size.partitions), plan.Record{Timestamp: int64(n), Value: fmt.Append(nil, n)})
 		}
-		for n := range size.partitions { // each task has had a record
+		for n := range size.partitions { // each task has a confirmed time
+			send(n)
 			send(n)
 		}
 		w.Settle(0)

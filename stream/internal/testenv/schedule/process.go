@@ -86,17 +86,14 @@ func (p *process) start() {
 	var err error
 	p.globals, err = p.OpenGlobals(p.app.plan, backend)
 	w.fail(err)
-	var present func() int64
-	if w.opts.Present != 0 {
-		present = func() int64 { return w.opts.Present }
-	}
+	p.Present = w.opts.Present
 	for _, k := range p.workers {
 		k.dropped = nil
 		k.started = nil
 		k.Host = p.NewHost(p.Configure(&worker.Config{
 			ExactlyOnce: !w.opts.AtLeastOnce, Topics: p, Observer: &k.observer, Globals: p.globals.Readers,
 			CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never,
-			Sparing: w.sparing, Present: present, Alignment: alignment, CorrectionRows: 1 + int(w.seed%3),
+			Sparing: w.sparing, Alignment: alignment, CorrectionRows: 1 + int(w.seed%3),
 			Now:         func() time.Time { return w.now },
 			RestartTask: func(report.TaskFailure) bool { return false },
 			Backend:     func(state.Spec) state.Backend { return backend },
