@@ -49,18 +49,18 @@ func (s *Step) Add(eventTime, written int64, hasSameKey bool) Verdict {
 		return Undecided
 	}
 	settled := s.before.settle(eventTime, s.guards)
-	hasCaughtUp := settled.Time >= s.before.Jump
+	isClose := settled.Time >= s.before.Jump
 	isFirst := !s.isContradicted
 	switch {
-	case hasCaughtUp && isFirst:
+	case isClose && isFirst:
 		return Confirmed
-	case hasCaughtUp:
+	case eventTime >= s.before.Jump:
 		return Plausible
 	case isFirst:
 		s.settled = settled
 		s.isContradicted = true
 	}
-	timeGoesOn := !isFirst && eventTime >= s.before.Time
+	timeGoesOn := !isFirst && !isClose && eventTime >= s.before.Time
 	if hasSameKey || timeGoesOn {
 		return Wrong
 	}

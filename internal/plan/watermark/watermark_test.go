@@ -45,6 +45,7 @@ func TestStep(t *testing.T) {
 		"a slightly earlier one":   {[]int64{plan.NoTime, 4950}, true, Confirmed, 5000},
 		"one straggler":            {[]int64{1001, 5001}, false, Plausible, 5000},
 		"several older stragglers": {[]int64{10, 20, 30, 5001}, false, Plausible, 5000},
+		"a straggler, then a tie":  {[]int64{1001, 4950, 5000}, false, Plausible, 5000},
 		"time goes on":             {[]int64{1001, 1002}, false, Wrong, 1000},
 		"after a quiet spell":      {[]int64{3000, 3001}, false, Wrong, 3000},
 		"a straggler with its key": {[]int64{900}, true, Wrong, 1000},

@@ -248,7 +248,7 @@ func (c Case) mayCount() bool {
 	if c.Raises != 0 && c.Pace == schedule.Live && hasDisorder {
 		return true
 	}
-	return c.Pace == schedule.Paused || c.hasStragglerAfterStep()
+	return c.Pace == schedule.Paused || c.hasStragglerAfterStep() || c.refutesAheadOfTime()
 }
 
 // Compare returns an error unless the output topics match the model. read returns the records written by a To step,

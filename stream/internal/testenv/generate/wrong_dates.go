@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/stream/internal/testenv/model"
+	"github.com/leatlog/leat/stream/internal/testenv/schedule"
 )
 
 // wrongDatePrefix begins the value of each record that addWrongDates has dated far ahead.
@@ -51,6 +52,12 @@ func hasWrongDates(input []model.Event, source int) bool {
 // in offset order counts that record as out of order.
 func (c Case) hasStragglerAfterStep() bool {
 	return slices.ContainsFunc(c.inWriteOrder(), func(t model.Turn) bool { return t.Straggles })
+}
+
+// refutesAheadOfTime reports whether a live producer has to write a record before its time, because the record shows that an
+// earlier one has a wrong clock. Other partitions' records can then be out of order.
+func (c Case) refutesAheadOfTime() bool {
+	return c.Pace != schedule.Backlog && slices.ContainsFunc(c.inWriteOrder(), func(t model.Turn) bool { return t.Written < t.At })
 }
 
 // The defaults of topology.TimeGuards, in milliseconds.

@@ -136,10 +136,11 @@ func (s *Step) findWrongClock(confirmed int64, records []*Turn) (next int64, las
 		if !s.movesTime(r.Event) {
 			continue
 		}
-		if s.vouchedFor(confirmed, step.Time, r.Time) == step.Time {
+		isClose := s.vouchedFor(confirmed, step.Time, r.Time) == step.Time
+		if r.Time >= step.Time || (isClose && next == noTime) {
 			break
 		}
-		timeGoesOn := next != noTime && r.Time >= confirmed
+		timeGoesOn := next != noTime && !isClose && r.Time >= confirmed
 		if next == noTime {
 			next = r.Time
 		}
