@@ -112,6 +112,8 @@
 // its results are combined, see [plan.Source.Leaders]. Downstream tasks must wait for those results, so a watermark
 // also says when the first one is due, see [plan.Watermark.Due].
 //
+// Windows that emit updates, and inner stream joins, keep their state by a firm watermark, which skips no partition. See firm.go.
+//
 // At the end of the input, partitions become idle without waiting for the idle time, see [plan.Progress.Ended].
 //
 // The 100 ms allowance, the idle time and the wait after a leader's failure (progress.Failovers) are the only ways in
