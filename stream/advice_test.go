@@ -241,6 +241,7 @@ var remedies = map[string]func(a *advised){
 	},
 	"a new output for another partitioner": func(a *advised) {
 		a.round(a.counting(directly), 1).stopped()
+		a.forgetKeyNotes() // otherwise the deploy would know that no key moves
 		program := func(out string) *topology.Plan {
 			top := topology.New()
 			top.From(textTopic(a.in), topology.PartitionedBy(topology.OtherHash)).GroupByKey().Count("n").To(topology.NewTopic(out, serde.String, serde.Int64))

@@ -223,6 +223,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	}
 	defer p.sinks.Start()()
 	defer start(a.watchForLosses)() // also ends a last commit that waits for a lost topic
+	defer p.placement.Start()()
 	stopWorkers := p.startWorkers()
 	defer func() { err = errors.Join(err, stopWorkers()) }()
 	defer start(p.runSources)() // sources run even during a drain, because a join may need the rest of a snapshot

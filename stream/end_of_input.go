@@ -100,7 +100,8 @@ func (a *App) endInput(ctx context.Context, p *process) error {
 // endPoll is how often EndInput checks whether it can take its next step.
 const endPoll = 25 * time.Millisecond
 
-// pollWhileRunning calls isDone until it returns true or an error. It returns ErrNotRunning if the process stops first.
+// pollWhileRunning calls isDone until it returns true or an error. It returns ErrNotRunning if the process stops first, and an
+// error with a remedy if a misplaced key keeps it from continuing.
 func (a *App) pollWhileRunning(ctx context.Context, p *process, interval time.Duration, isDone func() (bool, error)) error {
 	for range pause.Every(ctx, interval) {
 		done, err := isDone()
@@ -108,6 +109,9 @@ func (a *App) pollWhileRunning(ctx context.Context, p *process, interval time.Du
 			return cmp.Or(ctx.Err(), ErrNotRunning)
 		}
 		if done || err != nil {
+			return err
+		}
+		if err := p.placement.Err(); err != nil {
 			return err
 		}
 	}

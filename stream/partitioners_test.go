@@ -4,20 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"slices"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/IBM/sarama"
 
-	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
-	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -56,14 +50,6 @@ func ordersOf(t *testing.T, orders, customers, out string, opts ...topology.Sour
 		t.Fatal(err)
 	}
 	return p
-}
-
-func customers(n int) []plan.Record {
-	var out []plan.Record
-	for k := range n {
-		out = append(out, plan.Record{Timestamp: 1, Key: fmt.Appendf(nil, "c%d", k), Value: []byte("somebody")})
-	}
-	return out
 }
 
 // A new app refuses to join topics whose keys show different partitioners. With the same one, the keys meet, whichever it is.
@@ -123,9 +109,7 @@ func TestSmallTableOfAnotherPartitioner(t *testing.T) {
 	app := c.start(join(), nil)
 	app.reach(stream.Running)
 	saramaOrders(t, c.addr, couriers.Name, sarama.NewConsistentCRCHashPartitioner, 10)
-	await.True(t, "the problem is reported", func() bool {
-		return slices.ContainsFunc(app.Health().Problems, func(p report.Problem) bool { return p.Kind == "misplaced-keys" && p.Subject == couriers.Name })
-	})
+	app.awaitStray(couriers.Name)
 
 	config := c.appConfig()
 	config.AppID += "-new"
@@ -137,63 +121,18 @@ func TestSmallTableOfAnotherPartitioner(t *testing.T) {
 	}
 }
 
-// If keys partitioned by sarama or librdkafka arrive after startup, the app reports them once and suggests a fix.
-// With that fix, every order matches its customer.
-func TestKeysOfOtherPartitioners(t *testing.T) {
-	slow.Test(t)
-	t.Parallel()
-	for _, test := range []struct {
-		by   topology.Partitioner
-		make sarama.PartitionerConstructor
-	}{{topology.SaramaHash, sarama.NewHashPartitioner}, {topology.LibrdkafkaHash, sarama.NewConsistentCRCHashPartitioner}} {
-		t.Run(string(test.by), func(t *testing.T) {
-			c := newCluster(t)
-			in := c.topic("orders", 4)
-			names := c.topic("customers", 4)
-			out := c.topic("out", 1)
-			c.produce(names, customers(200)...)
-
-			told := make(chan error, 100)
-			app := c.start(ordersOf(t, in, names, out), func(cfg *stream.Config) { cfg.OnError = func(err error) { told <- err } })
-			app.reach(stream.Running)
-			saramaOrders(t, c.addr, in, test.make, 200)
-			var wrong *monitor.PartitionerError
-			select {
-			case err := <-told:
-				if !errors.As(err, &wrong) || wrong.Topic != in || wrong.Partitioner != string(test.by) {
-					t.Fatalf("reported %v", err)
-				}
-			case <-time.After(await.Timeout):
-				t.Fatal("nothing is reported")
-			}
-			app.stopped()
-			if len(told) > 0 {
-				t.Errorf("reported once more: %v", <-told)
-			}
-
-			out = c.topic("repartitioned", 1)
-			var mu sync.Mutex
-			app = c.start(ordersOf(t, in, names, out, topology.PartitionedBy(test.by)), func(cfg *stream.Config) {
-				cfg.AppID += "-2"
-				cfg.OnError = func(err error) { mu.Lock(); defer mu.Unlock(); t.Error(err) }
-			})
-			for read := int64(0); read < 200; time.Sleep(10 * time.Millisecond) { // customers before their orders
-				read = 0
-				for _, task := range app.Health().Tasks {
-					for _, input := range task.Inputs {
-						if input.Topic == names {
-							read += input.Committed
-						}
-					}
-				}
-			}
-			saramaOrders(t, c.addr, in, test.make, 200)
-			found := make(map[string]bool)
-			c.reader(out).until("every order with its customer", func(r plan.Record) bool {
-				found[string(r.Key)] = true
-				return len(found) == 200
-			})
-			app.stopped()
-		})
-	}
+// A table's rows are consistent with each other, so only the deploy can notice that its new lookups would go to other partitions.
+func TestNewJoinOfATableOfAnotherPartitioner(t *testing.T) {
+	slow.Extra(t)
+	s := newStrayShop(t)
+	s.place(s.cities, byCRC, "Oslo", 0, 40)
+	table := planOf(t, func(from func(string) texts) {
+		from(s.cities).ToTable("city-of-customer")
+		from(s.orders).To(textTopic(s.topic("copies", 1)))
+	})
+	app := s.start(table, nil)
+	s.awaitProcessed(app)
+	app.stopped()
+	s.rekeys = true
+	s.refusal(s.program(), "PartitionedBy(topology.LibrdkafkaHash)")
 }

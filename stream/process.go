@@ -33,6 +33,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/stream/internal/process/budget"
 	"github.com/leatlog/leat/stream/internal/process/member"
+	"github.com/leatlog/leat/stream/internal/process/placement"
 	"github.com/leatlog/leat/stream/internal/process/poller"
 	"github.com/leatlog/leat/stream/internal/process/positions"
 	"github.com/leatlog/leat/stream/internal/process/progressmeter"
@@ -43,7 +44,6 @@ import (
 	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/query/included"
-	"github.com/leatlog/leat/stream/internal/topics/keys"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -71,6 +71,7 @@ const (
 //	member     joins the group and applies assignments to runners and standbys
 //	standby    replicates other processes' state
 //	runner     drives a worker, the core engine, on a goroutine
+//	placement  checks that the inputs' keys are in the right partitions
 //	global     keeps the global tables up to date
 //	guard      halts the process if an events topic or a vault is lost
 //	topics     creates, checks and watches the topics, see wiring.Base
@@ -100,6 +101,7 @@ type process struct {
 	disk, memory state.Backend  // identical if there is no state directory
 	copies       *rescue.Copies // wraps disk for the stores of events
 	guard        *rescue.Guard
+	placement    *placement.Guard
 	runners      []*runner.Runner
 	standbys     *standby.Set
 	member       *member.Member
@@ -331,6 +333,10 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	m := a.monitor
 	// Never read records from aborted transactions.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
+	p.placement, err = placement.New(ctx, placement.Config{Base: p.Base, Progress: p.meter.Progress, Joined: p.meter.Joined, Wake: p.wakeWorkers})
+	if err != nil {
+		return err
+	}
 	engine := a.workerConfig(ctx, p)
 	damages, stopWatching := unreadable.Watch(p.Base)
 	p.atEnd(stopWatching)
@@ -387,12 +393,7 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	shared := &runner.Config{
 		Base: p.Base, Worker: engine, Fetcher: fetcher, Group: p.member.Group, Fingerprints: p.fingerprints,
 		StopTimeout: cfg.tuning().StopTimeout, TransactionalID: p.member.TransactionalID, Fenced: p.member.Fenced,
-		Keys: keys.Watches(a.plan, m.FoundPartitioner, m.FoundSplitKeys), ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
-	}
-	if a.follower != nil {
-		for topic := range a.follower.Rebuild().Retraced { // its older records would look misplaced
-			delete(shared.Keys, topic)
-		}
+		Placement: p.placement, ProduceBytes: p.budget.Produce(cfg.Workers), Damages: damages,
 	}
 	for i := range cfg.Workers {
 		r, err := runner.New(ctx, shared, i)
@@ -434,9 +435,9 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 	return &worker.Config{
 		App: cfg.AppID, Plan: p.Topics.Plan(), ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
-		Now: cfg.tuning().Now, Pause: pause.For, Topics: workerTopics{p.Topics, p.Startup, p.meter, p.positions, p.purger},
+		Now: cfg.tuning().Now, Pause: pause.For, Topics: workerTopics{p.Topics, p.Startup, p.meter, p.positions, p.purger, p.placement},
 		Observer: m, Failpoint: a.failpoint, Present: func() int64 { return time.Now().UnixMilli() },
-		Hurry: p.meter.Hurry, FromReset: p.Startup.FromReset, Announce: p.announce, HasCaughtUp: p.hasCaughtUp,
+		Hurry: p.meter.Hurry, FromReset: p.Startup.FromReset, Announce: p.announce, HasCaughtUp: p.hasCaughtUp, IsHeld: p.placement.IsHeld,
 		Drain: cfg.Drain, Targets: p.currentTargets, Cut: cut, Deployment: p.Startup.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning().DiskTimeout},
 		UncommittedBytes: p.budget.Uncommitted(cfg.Workers),

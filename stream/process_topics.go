@@ -4,10 +4,13 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/entity/catalog"
 	"github.com/leatlog/leat/stream/internal/lifecycle/drain"
 	"github.com/leatlog/leat/stream/internal/lifecycle/startup"
+	"github.com/leatlog/leat/stream/internal/process/placement"
 	"github.com/leatlog/leat/stream/internal/process/positions"
 	"github.com/leatlog/leat/stream/internal/process/progressmeter"
 	"github.com/leatlog/leat/stream/internal/topics"
@@ -77,4 +80,14 @@ type workerTopics struct {
 	*progressmeter.Meter
 	*positions.Finder
 	*purger
+	placement *placement.Guard
+}
+
+// Positions also prepares the check of the task's keys, which has to know whether the app has committed before.
+func (t workerTopics) Positions(ctx context.Context, id plan.TaskID, partitions []client.Partition) (map[client.Partition]worker.Position, error) {
+	at, err := t.Finder.Positions(ctx, id, partitions)
+	if err != nil {
+		return nil, err
+	}
+	return at, t.placement.Prepare(ctx, id.SubTopology)
 }

@@ -201,12 +201,16 @@ func (w *Writer[K, V]) WriteRecords(ctx context.Context, records ...*topology.Re
 }
 
 // WriteToAll writes r to every partition, regardless of its key. Use it for heartbeat records that advance event
-// time, so that windows close even in quiet partitions.
+// time, so that windows close even in quiet partitions. If r has a key, the copies get the header "leat.heartbeat", so that
+// an app doesn't take them for misplaced.
 func (w *Writer[K, V]) WriteToAll(ctx context.Context, r *topology.Record[K, V]) error {
 	if err := w.to.failure.Load(); err != nil {
 		return *err
 	}
 	raw, err := w.encode(ctx, r)
+	if len(raw.Key) > 0 {
+		raw.Headers = plan.MarkHeartbeat(raw.Headers)
+	}
 	if err == nil {
 		err = w.to.writer.WriteToAll(ctx, raw)
 	}

@@ -16,13 +16,13 @@ import (
 func appSkip(c *command.Connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "skip APP TOPIC PARTITION FROM-TO",
-		Short: "Let an app skip a batch that it cannot read",
-		Long: `Let an app skip a batch that it cannot read. Run "leat partition verify TOPIC PARTITION" first, because
-another replica may still have the records.
+		Short: "Let an app skip an unreadable batch or a misplaced record",
+		Long: `Let an app skip a batch that it cannot read, or a record that is in the wrong partition for its key. For a
+batch, run "leat partition verify TOPIC PARTITION" first, because another replica may still have the records.
 
 Copy the arguments from the app's error message. FROM and TO are the first and last offsets. The app skips
-only the unreadable batches within that range. It resumes within seconds, logs the skipped offsets and
-counts them as lost. The permission to skip lasts until the app is reset.
+only the unreadable batches and misplaced records within that range. It resumes within seconds, and logs and
+counts what it skips. The permission to skip lasts until the app is reset.
 
 If the topic is a changelog or a global table, the updates in the batch will be missing from the app's state.`,
 		Example: "  leat app skip orders payments 3 1200-1263",
@@ -43,7 +43,7 @@ If the topic is a changelog or a global table, the updates in the batch will be 
 				if err := plantopic.WriteSkip(ctx, s.Client, args[0], skip, time.Now()); err != nil {
 					return err
 				}
-				_, err := fmt.Fprintf(s.Out, "App %s will skip unreadable batches at offsets %d to %d of %s-%d.\n", args[0], first, last, skip.Topic, partition)
+				_, err := fmt.Fprintf(s.Out, "App %s will skip unreadable batches and misplaced records at offsets %d to %d of %s-%d.\n", args[0], first, last, skip.Topic, partition)
 				return err
 			})
 		},

@@ -34,6 +34,9 @@ type Topic struct {
 	Compacted bool `json:"-"`
 	// Partitioner is the partitioner that an input topic's producers use.
 	Partitioner record.Partitioner `json:"partitioner,omitempty"`
+	// UsesMurmur2 is set if the app has checked that the input's keys are where Kafka's default partitioner puts them. It is read
+	// before a comparison with a program that adds a Partitioner.
+	UsesMurmur2 bool `json:"-"`
 	// SkipsByClock is set if the source uses StartLatest or MaxAhead, so that the records it accepts depend on when it
 	// runs.
 	SkipsByClock bool `json:"skips_by_clock,omitempty"`

@@ -112,6 +112,7 @@ func (f *inputFeed) Next() (*worker.Chunk, error) {
 	for len(c.Records) > 0 && c.Records[len(c.Records)-1].Offset >= limit {
 		c.Records = c.Records[:len(c.Records)-1]
 	}
+	c.Records = f.engine.strays.Without(f.partition, c.Records)
 	f.next = min(c.Next, limit)
 	c.Next = f.next
 	c.CaughtUp = f.next >= f.end

@@ -109,6 +109,8 @@ type replay struct {
 	// skips lists the batches that the app may skip. skipsUnknown is set if the list couldn't be read.
 	skips        plantopic.Skips
 	skipsUnknown error
+	// strays are the misplaced records that the app has skipped.
+	strays plantopic.SkippedStrays
 	// unavailable is the first temporary decoding error outside the tasks. It ends the replay; see [replay.failed].
 	unavailable error
 	logged      time.Time

@@ -14,6 +14,9 @@ import (
 // reported only if the replay hits an unreadable batch.
 func (r *replay) findSkips(ctx context.Context) {
 	skips, err := plantopic.ReadSkips(ctx, r.Client, r.App)
+	if err == nil && len(skips) > 0 {
+		r.strays, err = plantopic.ReadSkippedStrays(ctx, r.Client, r.App)
+	}
 	r.skips = skips
 	r.skipsUnknown = explainAccess(plan.ManifestTopicName(r.App), err)
 }

@@ -25,6 +25,8 @@ type Report struct {
 	// Progress is keyed by sub-topology ID. It omits sub-topologies for which the snapshot was incomplete.
 	Progress map[int]plan.Progress
 	Offsets
+	// Joined is the result of [Snapshot.Joined].
+	Joined plan.Offsets `json:",omitempty"`
 	// Failovers lists the input topics whose producers the app is waiting for.
 	Failovers []Failover `json:",omitempty"`
 	// Upstream lists the other apps that the app is waiting for, or can't.

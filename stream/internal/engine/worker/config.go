@@ -71,6 +71,9 @@ type Config struct {
 	OverlapOffsets bool
 	// Listeners receive replies directly, see replies.go.
 	Listeners Listeners
+	// IsHeld reports whether a sub-topology's tasks must process neither records nor timers for now. The owner must step the
+	// worker when that ends.
+	IsHeld func(sub int) bool
 	// Announce, unless it is nil, is called for each offset that the worker has committed.
 	Announce func(client.Partition, checkpoint.Commit)
 	// Failpoint is called with the name of each step of a commit, so that tests can crash there.

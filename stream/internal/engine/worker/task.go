@@ -155,6 +155,9 @@ func (t *Task) process() (worked bool, err error) {
 				return worked, err
 			}
 		}
+		if t.worker.isHeld(t) { // a feed may just have found the reason
+			break
+		}
 		budget := left
 		if slices.ContainsFunc(t.feeds, isLarge) {
 			budget = math.MaxInt32

@@ -302,7 +302,7 @@ func (w *Worker) runTasks() (worked bool, err error) {
 	for range w.tasks {
 		w.slicesRun++
 		t := w.tasks[w.slicesRun%len(w.tasks)]
-		if (t.phase == running && w.paused.Load()) || w.recoveries[t.ID].is(backingOff) {
+		if (t.phase == running && w.isPaused(t)) || w.recoveries[t.ID].is(backingOff) {
 			continue
 		}
 		did, err := w.timed(t, t.runSlice)
@@ -379,8 +379,12 @@ func (w *Worker) runDue(idle bool) (resumed bool, err error) {
 
 // runs reports whether a task processes records and timers now.
 func (w *Worker) runs(t *Task) bool {
-	return t.phase == running && !w.paused.Load() && !w.recoveries[t.ID].is(backingOff)
+	return t.phase == running && !w.isPaused(t) && !w.recoveries[t.ID].is(backingOff)
 }
+
+func (w *Worker) isPaused(t *Task) bool { return w.paused.Load() || w.isHeld(t) }
+
+func (w *Worker) isHeld(t *Task) bool { return w.cfg.IsHeld != nil && w.cfg.IsHeld(t.ID.SubTopology) }
 
 func (w *Worker) eachRunning(f func(*Task)) {
 	for _, t := range w.tasks {

@@ -13,7 +13,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
-	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
 	"github.com/leatlog/leat/stream/internal/health/status"
@@ -80,8 +79,6 @@ type Monitor struct {
 	crashes    crashes
 	offsets    offsets
 	globals    map[string][]symptom.Partition
-	misplaced  map[string]record.Partitioner // each topic's unexpected partitioner
-	split      []status.Problem
 	findings   []status.Problem // see SetFindings
 	// symptoms and stalls hold the latest results of [Monitor.Watch]. Both slices are copy-on-write.
 	symptoms []status.Problem
@@ -95,7 +92,7 @@ func New(cfg Config) (*Monitor, error) {
 		running: make(map[plan.TaskID]*RunningTask), restores: make(map[plan.TaskID]map[string]report.RestoreProgress),
 		failures: make(map[plan.TaskID]*report.FailureHealth), incidents: incidents{of: make(map[incidentKey]*incident), drops: make(map[dropKey]uint64)},
 		workerOf: map[plan.TaskID]int{},
-		reported: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition), misplaced: make(map[string]record.Partitioner),
+		reported: make(map[string][]status.Problem), globals: make(map[string][]symptom.Partition),
 		steady: steady{lasts: lasts(symptom.DefaultPatience), last: make(map[incidentKey]lastSeen)},
 		flow:   flow{operators: make(map[operatorID]*operatorFlow), rollups: make(map[rollupID]*rollupinfo.Figures), sampled: make(map[string]*sampling)},
 	}
@@ -251,26 +248,5 @@ func (m *Monitor) Expired(topic string, records, newest int64, retention time.Du
 func (m *Monitor) Reset(topic string, err error) {
 	m.Metrics.Resets.WithLabelValues(topic).Inc()
 	m.Log.Warn().Err(err).Str("topic", topic).Msg("ignoring offsets or state of a deleted topic with the same name")
-	m.Report(err)
-}
-
-// FoundSplitKeys reports that records with the same key appear in several partitions of a topic.
-func (m *Monitor) FoundSplitKeys(topic string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	const detail = "records with the same key arrive in several partitions: use topology.PartitionedBy(topology.OtherHash)"
-	m.split = append(m.split, status.Problem{Kind: status.MisplacedKeys, Subject: topic, Detail: detail})
-}
-
-// FoundPartitioner reports which partitioner a topic's producers use. Until then, the monitor assumes Kafka's default.
-func (m *Monitor) FoundPartitioner(topic string, by record.Partitioner) {
-	m.mu.Lock()
-	m.misplaced[topic] = by
-	m.mu.Unlock()
-	if by == record.KafkaHash || by == record.OtherHash { // if the keys matter, Monitor.Watch will log a problem
-		return
-	}
-	err := &PartitionerError{Topic: topic, Partitioner: string(by)}
-	m.Log.Warn().Err(err).Str("topic", topic).Msg("the keys of a topic are in the wrong partitions")
 	m.Report(err)
 }

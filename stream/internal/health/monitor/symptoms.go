@@ -9,7 +9,6 @@ import (
 
 	"github.com/rs/zerolog"
 
-	"github.com/leatlog/leat/internal/kafka/record"
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/health/appstate"
@@ -57,7 +56,7 @@ func (w *watch) look(now time.Time) {
 	}
 	stalls := w.finder.Observe(now, work)
 	w.incidents.blame(now, work.Tasks)
-	found := slices.Concat(w.problemsOf(stalls, work), w.losingOperators(now), implausibleTimes(work), w.misplacedKeys())
+	found := slices.Concat(w.problemsOf(stalls, work), w.losingOperators(now), implausibleTimes(work))
 	found = append(found, w.rules.stuckRules(now, &w.flow)...)
 	w.mu.Lock()
 	found = slices.DeleteFunc(append(found, w.findings...), w.IsSilenced)
@@ -207,32 +206,6 @@ func implausibleTimes(work *symptom.Process) (problems []status.Problem) {
 			if why := in.Times.Implausible(); why != "" {
 				problems = append(problems, status.Problem{Kind: status.ImplausibleTime, Subject: in.Operator, Detail: why})
 			}
-		}
-	}
-	return problems
-}
-
-// misplacedKeys reports topics whose keys are split across partitions, and topics that use a different partitioner
-// from their tasks' other inputs. A non-default partitioner is harmless if all of a task's inputs use it.
-func (w *watch) misplacedKeys() (problems []status.Problem) {
-	w.mu.RLock()
-	defer w.mu.RUnlock()
-	problems = slices.Clone(w.split)
-	for _, sub := range w.cfg.Plan.SubTopologies {
-		for _, s := range sub.Sources {
-			by := w.misplaced[s.Name]
-			differs := func(other plan.Source) bool {
-				partitionedByKey := !other.Redrive && (other.Keyed || other.Internal)
-				return partitionedByKey && w.misplaced[other.Name] != by
-			}
-			if by == record.KafkaHash || s.Internal || !slices.ContainsFunc(sub.Sources, differs) {
-				continue
-			}
-			p := status.Problem{Kind: status.MisplacedKeys, Subject: s.Name, Detail: "use topology.PartitionedBy(topology.OtherHash)"}
-			if by != record.OtherHash {
-				p.Detail = (&PartitionerError{Topic: s.Name, Partitioner: string(by)}).Error()
-			}
-			problems = append(problems, p)
 		}
 	}
 	return problems

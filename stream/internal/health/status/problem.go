@@ -90,6 +90,10 @@ var (
 			"The app's other problems show an example. To keep records during an outage, use `Temporary` or `PauseAfter`.")
 	UnreadableBatch = define("unreadable-batch", Critical, "An unreadable batch blocks {count} of topic {subject}", "partition",
 		"Repair the batch with `leat partition verify`. If no replica has an intact copy, skip its records with `leat app skip`.")
+	MisplacedKeys = define("misplaced-keys", Critical, "A key in the wrong partition has stopped the readers of topic {subject}", "",
+		"A producer uses a different partitioner or an old partition count, so a join would miss matches or a key's state would be split. "+
+			"Add `PartitionedBy` to the `From` that the message names, and deploy. "+
+			"If the record was written by mistake, skip it with `leat app skip`.")
 	OutOfSpace = define("out-of-space", Critical, "The app is running out of disk space", "",
 		"Free some space in the state directory, and the tasks will continue by themselves. "+
 			"If a rollup's topics are full instead, check that its targets accept the results, or raise `samples.max_bytes`.")
@@ -116,10 +120,6 @@ var (
 	ExpiredResults = define("expired-results", Warning, "Topic {subject} is about to delete {count} that the app has just written", "result",
 		"Retention counts from a result's event time. Raise the topic's `retention.ms` with `leat topic alter`, "+
 			"or set `message.timestamp.type=LogAppendTime`. If the results are already gone, reprocess their input.")
-	MisplacedKeys = define("misplaced-keys", Warning, "Topic {subject} has keys in unexpected partitions", "",
-		"A producer uses a different partitioner, so joins miss matches or a key's state is split between tasks. "+
-			"Add `PartitionedBy` to the topic's `From`. If the producers don't all use the same partitioner, pass `topology.OtherHash`. "+
-			"The deploy will rebuild the affected stores. Check it with `--plan` first, because an affected table may need a new output topic.")
 	ImplausibleTime = define("implausible-time", Warning, "Source {subject} has implausible event times", "",
 		"Correct the producer or the `EventTime` function. If you change the function, raise the `Version` of the downstream windows and joins to rebuild them.")
 	SkippedWindows = define("skipped-windows", Warning, "Operator {subject} emits no results for its open windows in {count}", "task",

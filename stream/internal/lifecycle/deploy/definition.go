@@ -180,13 +180,13 @@ func functionsAround(m *manifest.Manifest, table *manifest.Operator) sides {
 }
 
 // repartitionedInput returns an input topic that used to feed a store directly, but that the new program repartitions
-// because of PartitionedBy. The keys would then no longer match the store's partitions. It returns "" if there is no
-// such topic.
+// because of PartitionedBy. The keys would then no longer match the store's partitions, unless the producers have
+// always placed them as a repartition does. It returns "" if there is no such topic.
 func (c *Change) repartitionedInput(store *manifest.Store) string {
 	for _, input := range c.new.Topics {
 		was := c.old.SameTopic(input)
 		gainsPartitioner := was != nil && was.Partitioner == record.KafkaHash && input.Partitioner != record.KafkaHash
-		if gainsPartitioner && readsDirectly(c.old, store.Operator, input.Topic) {
+		if gainsPartitioner && !was.UsesMurmur2 && readsDirectly(c.old, store.Operator, input.Topic) {
 			return input.Topic
 		}
 	}

@@ -44,6 +44,9 @@ func Compare(ctx context.Context, c *client.Client, running, program *manifest.M
 	if running == nil {
 		return deploy.NewComparison(nil, program, nil), nil
 	}
+	if err := readKeyPlacement(ctx, c, running, program); err != nil {
+		return nil, err
+	}
 	var history *deploy.History
 	if deploy.NeedsHistory(running, program) {
 		var err error

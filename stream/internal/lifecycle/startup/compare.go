@@ -266,7 +266,7 @@ func (c *Checker) compare(ctx context.Context, v *verdict, at stage) error {
 	unread, err := c.unreadUpdates(ctx, v.compared.Rebuild)
 	v.compared.Amend(unread)
 	v.compared.Amend(c.unhashedKeys(ctx, v.compared.Differences))
-	v.compared.Amend(c.misplacedKeys(ctx, v.commits, v.compared.Rebuild))
+	v.compared.Amend(c.misplacedKeys(ctx, v.commits, v.compared))
 	return err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 	"github.com/leatlog/leat/stream/internal/lifecycle/deploy"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/topics"
 	"github.com/leatlog/leat/stream/internal/topics/keys"
 )
@@ -21,22 +22,57 @@ import (
 // reads an input, it samples the keys, and refuses to start if they are misplaced. At that point, adding a
 // Repartition is enough to fix it.
 //
-// An app that has already processed input is never stopped because of its keys. The damage is done by then, and
-// affects only some records. The app reports a problem and leaves the decision to the user. See [keys.Watch].
+// The sample only saves the user a deploy that would stop at once, and covers the input of rebuilds. A running app checks
+// every record, see package placement.
 
 // sampleTimeout limits how long the check of the keys can delay a start.
 const sampleTimeout = 15 * time.Second
 
-// misplacedKeys checks the inputs that the app is about to read for the first time, and reports those whose keys are
-// in the wrong partitions. If rebuild isn't nil, its inputs are checked too, from their beginning.
-func (c *Checker) misplacedKeys(ctx context.Context, commits deploy.Commits, rebuild *deploy.Rebuild) []deploy.Difference {
+// misplacedKeys checks the inputs that the app is about to read or to join for the first time, and reports those whose keys are
+// in the wrong partitions. If the deploy has a rebuild, its inputs are checked too, from their beginning.
+func (c *Checker) misplacedKeys(ctx context.Context, commits deploy.Commits, compared *deploy.Comparison) []deploy.Difference {
+	rebuild := compared.Rebuild
 	if c.Follower != nil { // the app has checked its rebuild's inputs
 		return nil
 	}
-	if found := c.misplacedKeysOf(ctx, c.Topics.Plan(), commits, nil); found != nil || rebuild == nil {
+	if found := c.misplacedKeysOf(ctx, c.Topics.Plan(), commits, nil); found != nil {
+		return found
+	}
+	if found := c.mismatchedNewJoins(ctx, compared.Running); found != nil || rebuild == nil {
 		return found
 	}
 	return c.misplacedKeysOf(ctx, c.Topics.Plan().ForRebuild(rebuild.Scope()), nil, rebuild.Retraced)
+}
+
+// mismatchedNewJoins checks the topics that a deploy brings together, although the app has read them before. Each of them is
+// consistent in itself, so the running app wouldn't notice that a table's existing rows are in other partitions than their lookups.
+func (c *Checker) mismatchedNewJoins(ctx context.Context, running *manifest.Manifest) (found []deploy.Difference) {
+	if !running.IsRecorded() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
+	defer cancel()
+	p := c.Topics.Plan()
+	for i := range p.SubTopologies {
+		for _, group := range keys.SourceGroups(&p.SubTopologies[i]) {
+			readsAll := func(store manifest.Store) bool {
+				return !slices.ContainsFunc(group, func(s plan.Source) bool { return !slices.Contains(store.Sources, s.FullName(c.App)) })
+			}
+			if len(group) < 2 || slices.ContainsFunc(running.Stores, readsAll) {
+				continue
+			}
+			partitioners := map[string]record.Partitioner{}
+			for _, s := range group {
+				if s.Internal {
+					partitioners[s.FullName(c.App)] = record.KafkaHash
+				} else if by, known := c.nextKeys(ctx, s, c.Topics.Layout().Partitions[s.Name], nil).Partitioner(); known {
+					partitioners[s.Name] = by
+				}
+			}
+			found = append(found, c.otherPartitioners(group, partitioners)...)
+		}
+	}
+	return found
 }
 
 // unhashedKeys returns a refusal for each difference that relies on Kafka's hash in an input whose producers don't use it.
@@ -62,10 +98,7 @@ func (c *Checker) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits
 		})
 	}
 	for i := range p.SubTopologies {
-		if p.SubTopologies[i].Answers() { // no check needed: an entity refuses misplaced commands itself
-			continue
-		}
-		for _, group := range keyedSources(&p.SubTopologies[i]) {
+		for _, group := range keys.SourceGroups(&p.SubTopologies[i]) {
 			if !slices.ContainsFunc(group, begins) {
 				continue
 			}
@@ -93,25 +126,6 @@ func (c *Checker) misplacedKeysOf(ctx context.Context, p *plan.Physical, commits
 		}
 	}
 	return found
-}
-
-// keyedSources returns the sub-topology's sources that feed keyed operators, in co-partitioned groups.
-func keyedSources(sub *plan.SubTopology) (groups [][]plan.Source) {
-	for _, indexes := range sub.Copartitioned {
-		var group []plan.Source
-		for _, i := range indexes {
-			if !sub.Sources[i].Redrive && !sub.Sources[i].FromChangelog {
-				group = append(group, sub.Sources[i])
-			}
-		}
-		groups = append(groups, group)
-	}
-	for i, s := range sub.Sources {
-		if s.Keyed && !s.Redrive && !slices.Contains(slices.Concat(sub.Copartitioned...), i) {
-			groups = append(groups, []plan.Source{s})
-		}
-	}
-	return groups
 }
 
 // nextKeys returns a sample of the keys that a source would read next.

@@ -32,6 +32,7 @@ type Meter struct {
 
 	cfg        wiring.Base
 	progress   []atomic.Value // a *plan.Progress for each sub-topology
+	joined     atomic.Value   // the last report's plan.Offsets, see Joined
 	signs      signs
 	announced  *announcements
 	ending     atomic.Int32 // number of EndInput calls whose resume hasn't been called yet
@@ -65,6 +66,12 @@ func (m *Meter) Progress(sub int) plan.Progress {
 		return *p
 	}
 	return plan.Progress{}
+}
+
+// Joined returns the latest [progress.Snapshot.Joined], or nil.
+func (m *Meter) Joined() plan.Offsets {
+	offsets, _ := m.joined.Load().(plan.Offsets)
+	return offsets
 }
 
 // Announce records a commit by one of this process's tasks. It requests an early snapshot.

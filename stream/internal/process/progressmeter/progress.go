@@ -267,6 +267,7 @@ func (t *loop) receive(r *progress.Report) {
 // take passes a report on to the tasks and the monitor.
 func (t *loop) take(r *progress.Report) {
 	t.receiver.Take(r, func(sub int, p plan.Progress) { t.progress[sub].Store(&p) })
+	t.joined.Store(r.Joined)
 	if len(r.Progress) > 0 {
 		t.changed()
 	}
@@ -334,6 +335,7 @@ func (t *loop) measure(ctx context.Context, probe bool) *progress.Report {
 		t.failovers.Fail(t.measuredAt, isSilent)
 		return nil
 	}
+	r.Joined = s.Joined(t.cfg.Topics.Plan())
 	r.Allowance = t.readTimeout.Allowance()
 	t.pace.Observe(s)
 	t.noticeAdded(s, layout)

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/process/intake"
-	"github.com/leatlog/leat/stream/internal/topics/keys"
+	"github.com/leatlog/leat/stream/internal/process/placement"
 	"github.com/leatlog/leat/stream/report"
 )
 
@@ -37,35 +37,54 @@ func (c *cluster) FetchChangelog(p client.Partition, topic [16]byte, from int64)
 	return c.intake.Add(p, topic, from, client.ResetFail) // a store must not skip records that the changelog has lost
 }
 
-func (c *cluster) FetchSource(s plan.Source, p client.Partition, topic [16]byte, from int64) worker.Feed {
+func (c *cluster) FetchSource(_ plan.Source, p client.Partition, topic [16]byte, from int64) worker.Feed {
 	reset := client.ResetForward // the retention of an input topic may delete records before the app reads them
 	if c.cfg.Worker.AcceptLostRecords {
 		reset = client.ResetNearest
 	} else if c.cfg.Topics.Internal(p.Topic) {
 		reset = client.ResetFail
 	}
-	f := &sourceFeed{Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg, partitions: c.cfg.Topics.Layout().Partitions[p.Topic]}
-	if s.Keyed && f.partitions > 1 {
-		f.keys = c.cfg.Keys[p.Topic]
-	}
-	return f
+	return &sourceFeed{Feed: c.intake.Add(p, topic, from, reset), cfg: c.cfg, keys: c.cfg.Placement.Open(p)}
 }
 
 // FetchInherited implements [worker.RescaledCluster].
 func (c *cluster) FetchInherited(p client.Partition, topic [16]byte, from int64) worker.Feed {
-	return c.intake.Add(p, topic, from, client.ResetNearest)
+	return inheritedFeed{c.intake.Add(p, topic, from, client.ResetNearest), c.cfg.Placement}
 }
 
-// sourceFeed wraps a source's feed. It adds remedies to errors about lost records, and lets the fingerprints and the
-// partitioner check observe the fetched records.
+// inheritedFeed reads records from before a rescale. Their keys aren't checked, but a rebuild must skip what its app has skipped.
+type inheritedFeed struct {
+	*intake.Feed
+	placement *placement.Guard
+}
+
+func (f inheritedFeed) Next() (*worker.Chunk, error) {
+	chunk, err := f.Feed.Next()
+	if chunk != nil {
+		chunk.Records = f.placement.WithoutSkipped(f.Partition, chunk.Records)
+	}
+	return chunk, err
+}
+
+// sourceFeed wraps a source's feed. It adds remedies to errors about lost records, lets the fingerprints observe the
+// fetched records, and checks their keys.
 type sourceFeed struct {
 	*intake.Feed
-	cfg        *Config
-	keys       *keys.Watch // nil if the partitions of the keys do not matter
-	partitions int32
+	cfg  *Config
+	keys *placement.Reader
 }
 
-func (f *sourceFeed) Next() (*worker.Chunk, error) {
+func (f *sourceFeed) Next() (*worker.Chunk, error) { return f.keys.Next(f.fetch) }
+
+// Large keeps the task from releasing a chunk that it hasn't received yet.
+func (f *sourceFeed) Large() bool { return !f.keys.Keeps() && f.Feed.Large() }
+
+func (f *sourceFeed) Close() {
+	f.keys.Close()
+	f.Feed.Close()
+}
+
+func (f *sourceFeed) fetch() (*worker.Chunk, error) {
 	chunk, err := f.Feed.Next()
 	// For an external input, pass the error on. The worker will reopen its tasks, which reveals whether their committed
 	// offsets were rolled back too.
@@ -78,9 +97,6 @@ func (f *sourceFeed) Next() (*worker.Chunk, error) {
 	}
 	if chunk != nil {
 		f.cfg.Fingerprints.Fetched(f.Partition, chunk.Records)
-	}
-	if chunk != nil && f.keys != nil {
-		f.keys.Sample(f.cfg.Now(), f.Partition.Partition, f.partitions, chunk.Records)
 	}
 	return chunk, err
 }

@@ -19,10 +19,10 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/task"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
 	"github.com/leatlog/leat/stream/internal/process/callslots"
+	"github.com/leatlog/leat/stream/internal/process/placement"
 	"github.com/leatlog/leat/stream/internal/process/positions"
 	"github.com/leatlog/leat/stream/internal/process/unreadable"
 	"github.com/leatlog/leat/stream/internal/process/wiring"
-	"github.com/leatlog/leat/stream/internal/topics/keys"
 )
 
 // Config is what the runners of a process share.
@@ -34,8 +34,8 @@ type Config struct {
 	Group   *client.Group
 	// Fingerprints observes the fetched records.
 	Fingerprints *positions.Fingerprints
-	// Keys checks the partitioners of source topics, see [keys.Watches].
-	Keys map[string]*keys.Watch
+	// Placement checks that the fetched records are in the right partitions.
+	Placement *placement.Guard
 	// ProduceBytes is the size of each worker's producer buffer.
 	ProduceBytes int
 	// StopTimeout limits the last commit, and the commit before tasks move.

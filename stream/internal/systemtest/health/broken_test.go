@@ -149,7 +149,7 @@ var brokenApps = []struct {
 		r.From(in).ToSink("db", &database{Fail: func(b batch) error { r.sleep(time.Duration(len(b.Records)) * second / 4); return nil }})
 		r.feed("in", 20, 2*second, plain)
 	}},
-	{"a producer uses another partitioner", "misplaced-keys in", "sarama", 40 * second, func(r *rig) {
+	{"a producer uses another partitioner", "misplaced-keys in", "the hash murmur2", 40 * second, func(r *rig) {
 		r.join()
 		r.write("rows", 100, plain)
 		write := r.writer("in", func(i int) plan.Record {
@@ -161,7 +161,7 @@ var brokenApps = []struct {
 			}
 		})
 	}},
-	{"the producer for a count of 20 keys changes its partitioner", "misplaced-keys in", "in several partitions", 40 * second, func(r *rig) {
+	{"the producer for a count of 20 keys changes its partitioner", "misplaced-keys in", "between two tasks", 40 * second, func(r *rig) {
 		r.From(in).GroupByKey().Count("counts")
 		r.feed("in", 10, 2*second, r.changed(func(i int) plan.Record { return plain(i % 20) }, func(i int) plan.Record {
 			return inPartition(client.PartitionBy(record.LibrdkafkaHash, plain(i%20).Key, 2), plain(i%20))
@@ -169,7 +169,8 @@ var brokenApps = []struct {
 	}},
 	{"a producer chooses partitions itself", "misplaced-keys in", "OtherHash", 70 * second, func(r *rig) {
 		r.From(in).LeftJoinTable(r.From(rows).ToTable("table"), firstOfLeft).To(out)
-		r.feed("in", 300, 5*second, func(i int) plan.Record { return inPartition(int32(i%2), sentRecord(fmt.Sprint("key-", i), "v")) })
+		r.write("rows", 100, plain)
+		r.feed("in", 300, 5*second, r.changed(plain, func(i int) plan.Record { return inPartition(int32(i%2), sentRecord(fmt.Sprint("key-", i), "v")) }))
 	}},
 	{"the producer has died", "unmet-expectation in", "the last record was", 50 * second, func(r *rig) {
 		r.From(in).Expect(everyHalfMinute).To(out)

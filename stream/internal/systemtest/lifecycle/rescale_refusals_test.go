@@ -6,11 +6,13 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/lifecycle/transition"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -35,7 +37,7 @@ var refusals = []struct {
 	to        int32
 }{
 	{want: "rescale to a multiple of 2, such as 6", to: 5},
-	{want: "has rows that are not in the partitions of their keys", prepare: func(r *rescaleRig) { r.write(misplaced()...); r.runInput(0) }},
+	{want: "has rows that are not in the partitions of their keys", prepare: storeMisplacedRows},
 	{want: "is not where Kafka's partitioner puts its key", prepare: func(r *rescaleRig) { r.write(misplaced()...) }},
 	{want: "has no committed offsets", prepare: func(r *rescaleRig) { r.must(r.client.DeleteGroups(r.Context(), r.config.AppID)) }},
 	{want: "is not the one that ran last", prepare: func(r *rescaleRig) {
@@ -53,6 +55,18 @@ var refusals = []struct {
 		}
 	}},
 	{want: "dead letters wait in topic", operators: tableWithLetters},
+}
+
+// storeMisplacedRows lets the app process misplaced records, as it does only if they precede its upgrade from Leat 0.3.
+func storeMisplacedRows(r *rescaleRig) {
+	r.write(misplaced()...)
+	app := r.config.AppID
+	notes, err := plantopic.ReadNotes(r.Context(), r.client, app, app+"/keys/")
+	r.must(err)
+	for name := range notes {
+		r.must(plantopic.Write(r.Context(), r.client, app, app+"/keys/"+name, nil, time.Now()))
+	}
+	r.runInput(0)
 }
 
 // tableWithLetters writes a dead letter for the key k0.

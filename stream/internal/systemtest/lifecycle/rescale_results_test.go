@@ -262,10 +262,10 @@ func TestProducersNoticeAtDifferentTimes(t *testing.T) {
 
 	r.write(round("events", "", 6000, before)...)
 	r.start()
-	await.True(t, "the app warns of a producer that still uses the old partitions", func() bool {
+	await.True(t, "the app stops at a producer that still uses the old partitions", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return slices.ContainsFunc(r.problems, func(p string) bool { return strings.Contains(p, "restart the producer") })
+		return slices.ContainsFunc(r.problems, func(p string) bool { return strings.Contains(p, "PartitionedBy(topology.OtherHash)") })
 	})
 }
 

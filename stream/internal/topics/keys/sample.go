@@ -1,17 +1,3 @@
-// Package keys samples a topic's keys to determine whether its producers use Kafka's default partitioner.
-//
-// A key is misplaced if Kafka's partitioner would choose a different partition for it. That alone proves nothing,
-// because the topic may have had fewer partitions when the record was written. But some misplaced keys don't fit any
-// smaller partition count either. These keys are called strays. A stray proves that a producer uses a different
-// partitioner, so even a table with a few rows is noticed.
-//
-// Naming that partitioner takes more keys. To do so, the package applies Wald's sequential probability ratio test (1945).
-// With n partitions, a wrong candidate predicts a key's partition with probability 1/n. Each misplaced key gets a weight:
-// the likelihood of its partition if the candidate was used, divided by the likelihood if it wasn't. A candidate is
-// named when the product of the weights reaches 1/falseName. The probability of that happening by chance is below
-// falseName, regardless of the sample size.
-//
-// [Oldest] answers the opposite question: whether misplaced keys date from a time when the topic had fewer partitions.
 package keys
 
 import (
@@ -23,12 +9,8 @@ import (
 )
 
 const (
-	// falseName is the acceptable probability that a sample identifies the wrong partitioner. It is tiny because an app
-	// keeps sampling for years, and the chances add up.
+	// falseName is the acceptable probability that a sample identifies the wrong partitioner. See [weightOf].
 	falseName = 1e-11
-	// follows is the fraction of misplaced keys that the right partitioner is expected to predict. It is below 1 because
-	// producers may choose a few records' partitions explicitly.
-	follows = 0.98
 	// fewStrays is the least number of strays that can name a partitioner.
 	fewStrays = 8
 	// If less than 1/strayShare of the keys are strays, they are taken for records that someone wrote by hand.
@@ -38,23 +20,20 @@ const (
 	maxRecords = 16384
 )
 
-// others contains the partitioners that the package recognizes.
-var others = [...]struct {
-	name        record.Partitioner
-	partitionOf func(key []byte, n int32) int32
-}{
-	{record.SaramaHash, func(key []byte, n int32) int32 { return client.PartitionBy(record.SaramaHash, key, n) }},
-	{record.SaramaHash, client.ReferencePartitionOf},
-	{record.LibrdkafkaHash, func(key []byte, n int32) int32 { return client.PartitionBy(record.LibrdkafkaHash, key, n) }},
-}
-
-// Sample is a sample of the keys of a topic. The zero value is an empty sample. It is not safe for concurrent use.
+// Sample determines whether a topic's producers use Kafka's default partitioner.
+//
+// A key is misplaced if Kafka's partitioner would choose a different partition for it. That alone proves nothing,
+// because the topic may have had fewer partitions when the record was written. But some misplaced keys don't fit any
+// smaller partition count either. These keys are called strays. A stray proves that a producer uses a different
+// partitioner, so even a table with a few rows is noticed. Naming that partitioner takes more keys.
+//
+// The zero value is an empty sample. It is not safe for concurrent use.
 type Sample struct {
 	partitions int32
 	seen       map[uint64]struct{} // hashes of the keys, because each key counts once
 	records    int
 	strays     int
-	weights    [len(others)]float64 // log of each candidate partitioner's product of weights
+	weights    [len(hashes)]float64 // the misplaced keys' evidence for each hash
 }
 
 // Add adds the key of a record, which can be nil, and reports whether the sample is complete. partitions is the number
@@ -81,13 +60,8 @@ func (s *Sample) Add(key []byte, partition, partitions int32) (complete bool) {
 
 // misplaced updates the weights for a key that Kafka's partitioner would have put in a different partition.
 func (s *Sample) misplaced(key []byte, hash, partition int32) {
-	chance := 1 / float64(s.partitions)
-	for i, other := range others {
-		if other.partitionOf(key, s.partitions) == partition {
-			s.weights[i] += math.Log(follows / chance)
-		} else {
-			s.weights[i] += math.Log((1 - follows) / (1 - chance))
-		}
+	for i := range hashes {
+		s.weights[i] += weightOf(hashes[i].partitionOf(key, s.partitions) == partition, s.partitions)
 	}
 	if !fitsFewer(hash, partition, s.partitions) {
 		s.strays++
@@ -103,7 +77,7 @@ func (s *Sample) named() record.Partitioner {
 	if s.strays >= fewStrays {
 		for i, weight := range s.weights {
 			if weight >= -math.Log(falseName) {
-				return others[i].name
+				return hashes[i].declared
 			}
 		}
 	}

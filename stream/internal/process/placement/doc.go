@@ -1,0 +1,23 @@
+// Package placement stops an app's keyed operators before a record whose key is in the wrong partition. Package keys has the
+// rule that identifies such a stray.
+//
+// # The check
+//
+// Each source's feed passes its chunks through a [Reader], which judges every record before the task sees the chunk. If a
+// record is a stray, the reader keeps the chunk, and the [Guard] holds all of the sub-topology's tasks in this process.
+// No operator has seen the record, so error policies don't apply. The tasks continue when `leat app skip` covers the
+// record. Otherwise a deploy has to add a repartition, after which the topic needs no check.
+//
+// # Records that other tasks read
+//
+// Suppose that a customer's row belongs in partition 1, but is in partition 2. Task 1 never reads that row, and would
+// publish the customer's orders as unmatched. So a join also depends on the partitions that its task doesn't read.
+//
+// While the app keeps up, task 2 fetches the row before task 1 has finished waiting for it. But task 2 may have a backlog,
+// or be restoring, or belong to a process that has died. So each process tracks how far every partition of a join has been
+// checked. A committed offset counts, because its task has checked the records before it.
+//
+// If records stay unchecked for a [checkInterval], the process asks the plan topic whether another process has stopped at a
+// stray. If they are records that a join looks up, it also reads them itself, and holds the tasks that might need them
+// meanwhile. It does the same before a join's first record. An app that keeps up reads nothing twice.
+package placement

@@ -1,0 +1,102 @@
+package placement
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/leatlog/leat/internal/background"
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/process/wiring"
+	"github.com/leatlog/leat/stream/internal/topics/keys"
+)
+
+// Config configures a [Guard].
+type Config struct {
+	wiring.Base
+	// Progress returns a sub-topology's latest progress, which has the inputs' end offsets.
+	Progress func(sub int) plan.Progress
+	// Joined returns how far the app's tasks have read the inputs of its joins, as of the latest snapshot. The result can be nil.
+	Joined func() plan.Offsets
+	// Wake wakes the workers.
+	Wake func()
+}
+
+// Guard checks the keys of a process's inputs. It is safe for concurrent use.
+type Guard struct {
+	cfg Config
+	// groups is indexed by sub-topology. A rebuild has none, because its app has checked the records that it reads.
+	groups [][]*group
+	// skipped is empty unless the process is a rebuild.
+	skipped plantopic.SkippedStrays
+}
+
+// New returns a Guard for the plan of cfg.Topics.
+func New(ctx context.Context, cfg Config) (_ *Guard, err error) {
+	p := cfg.Topics.Plan()
+	g := &Guard{cfg: cfg, groups: make([][]*group, len(p.SubTopologies))}
+	if cfg.Follower != nil {
+		g.skipped, err = plantopic.ReadSkippedStrays(ctx, cfg.Client, plan.ServingApp(cfg.App))
+		return g, err
+	}
+	notes := newNotebook(&g.cfg)
+	for i := range p.SubTopologies {
+		for _, sources := range keys.SourceGroups(&p.SubTopologies[i]) {
+			if checked := newGroup(&g.cfg, notes, &p.SubTopologies[i], sources); len(checked.inputs) > 0 {
+				g.groups[i] = append(g.groups[i], checked)
+			}
+		}
+	}
+	return g, nil
+}
+
+// Start starts the Guard's goroutines. They must run for as long as the workers do.
+func (g *Guard) Start() (stop func()) {
+	var loops []func(context.Context)
+	for _, checked := range slices.Concat(g.groups...) {
+		loops = append(loops, checked.run)
+	}
+	return background.Go(context.Background(), loops...)
+}
+
+// Prepare loads the rules for a sub-topology. Call it whenever a task opens, after its topics have been looked up and before it commits.
+func (g *Guard) Prepare(ctx context.Context, sub int) error {
+	for _, checked := range g.groups[sub] {
+		if err := checked.prepare(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// IsHeld implements worker.Config.IsHeld.
+func (g *Guard) IsHeld(sub int) bool {
+	return slices.ContainsFunc(g.groups[sub], func(checked *group) bool { return checked.isHeld.Load() })
+}
+
+// Err describes the strays at which the process has stopped, or returns nil.
+func (g *Guard) Err() error {
+	var found []error
+	for _, checked := range slices.Concat(g.groups...) {
+		found = append(found, checked.err())
+	}
+	return errors.Join(found...)
+}
+
+// Open returns the reader for a source's partition. The caller must close it.
+func (g *Guard) Open(p client.Partition) *Reader {
+	r := &Reader{guard: g, partition: p}
+	for _, checked := range slices.Concat(g.groups...) {
+		if checked.open(p.Topic) {
+			r.group = checked
+		}
+	}
+	return r
+}
+
+// WithoutSkipped removes the strays that the app has skipped from the records that a rebuild has fetched.
+func (g *Guard) WithoutSkipped(p client.Partition, records []plan.Record) []plan.Record {
+	return g.skipped.Without(p, records)
+}

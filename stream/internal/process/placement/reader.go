@@ -1,0 +1,81 @@
+package placement
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
+)
+
+// Reader checks the chunks of one feed. It belongs to the feed's goroutine.
+type Reader struct {
+	guard     *Guard
+	partition client.Partition
+	// group is nil if the topic belongs to none, or has only one partition.
+	group *group
+	// kept is the chunk that the task must not see yet, or nil. keptBy is the view that has refused it.
+	kept   *worker.Chunk
+	keptBy *view
+}
+
+// Next returns the next chunk of fetch, or nil if that chunk has to wait. It then doesn't call fetch until it has returned the chunk.
+func (r *Reader) Next(fetch func() (*worker.Chunk, error)) (*worker.Chunk, error) {
+	chunk := r.kept
+	if chunk == nil {
+		var err error
+		if chunk, err = fetch(); chunk == nil || err != nil {
+			return chunk, err
+		}
+	}
+	if r.group == nil {
+		chunk.Records = r.guard.WithoutSkipped(r.partition, chunk.Records)
+		return chunk, nil
+	}
+	v := r.group.currentView()
+	if r.kept != nil && v == r.keptBy {
+		return nil, nil
+	}
+	r.kept = chunk
+	r.keptBy = v
+	found := v.check(r.partition, chunk.Records)
+	switch {
+	case found.stray != nil:
+		r.group.stopAt(v, *found.stray)
+		return nil, nil
+	case found.unknown != nil:
+		r.group.ask(r.partition.Topic, found.unknown)
+		return nil, nil
+	}
+	r.kept = nil
+	r.drop(chunk, found.skipped)
+	r.group.fetched(r.partition, chunk.Next)
+	return chunk, nil
+}
+
+// drop removes skipped strays from a chunk, and counts them.
+func (r *Reader) drop(chunk *worker.Chunk, offsets []int64) {
+	if len(offsets) == 0 {
+		return
+	}
+	chunk.Records = slices.DeleteFunc(slices.Clone(chunk.Records), func(record plan.Record) bool {
+		_, isSkipped := slices.BinarySearch(offsets, record.Offset)
+		return isSkipped
+	})
+	operator := r.group.inputNamed(r.partition.Topic).Operator
+	for _, offset := range offsets {
+		err := fmt.Errorf("the record at %s@%d is in the wrong partition for its key, and `leat app skip` has allowed skipping it", r.partition, offset)
+		r.guard.cfg.Monitor.Dropped(operator, plan.DropError, err)
+	}
+}
+
+// Keeps reports whether the reader still needs the feed's last chunk.
+func (r *Reader) Keeps() bool { return r.kept != nil }
+
+// Close ends the reading.
+func (r *Reader) Close() {
+	if r.group != nil {
+		r.group.close()
+	}
+}
