@@ -436,7 +436,7 @@ func (a *App) workerConfig(ctx context.Context, p *process) *worker.Config {
 		App: cfg.AppID, Plan: p.Topics.Plan(), ExactlyOnce: cfg.Guarantee == ExactlyOnce, AcceptLostRecords: cfg.AcceptLostRecords, RestartTask: cfg.RestartTask,
 		CommitInterval: cfg.CommitInterval, TransactionTimeout: cfg.TransactionTimeout, CheckpointInterval: cfg.CheckpointInterval,
 		Now: cfg.tuning().Now, Pause: pause.For, Topics: workerTopics{p.Topics, p.Startup, p.meter, p.positions, p.purger, p.placement},
-		Observer: m, Failpoint: a.failpoint, Present: func() int64 { return time.Now().UnixMilli() },
+		Observer: m, Failpoint: a.failpoint, FirstRead: cfg.tuning().FirstRead, Present: func() int64 { return time.Now().UnixMilli() },
 		Hurry: p.meter.Hurry, FromReset: p.Startup.FromReset, Announce: p.announce, HasCaughtUp: p.hasCaughtUp, IsHeld: p.placement.IsHeld,
 		Drain: cfg.Drain, Targets: p.currentTargets, Cut: cut, Deployment: p.Startup.Deployment, Tracer: plan.OpenTracer(cfg.Tracer),
 		Disk:             &runner.Disk{Backend: p.disk, Monitor: m, Timeout: cfg.tuning().DiskTimeout},

@@ -14,6 +14,8 @@ import (
 // field selects the default.
 type tuning struct {
 	Now func() time.Time
+	// FirstRead replaces the clock in task.Shared.FirstRead, for input whose event times are simulated.
+	FirstRead func() int64
 	// DiskTimeout is the time that tasks wait for free space, and StopTimeout limits the last commit.
 	DiskTimeout, StopTimeout time.Duration
 	// DrainPatience is how long the shutdown drain may go without progress. The whole drain is limited to half of
@@ -44,6 +46,9 @@ func (c *Config) tuning() *tuning { return sealed.Edit(&c.sealedTuning) }
 func (t *tuning) complete() {
 	if t.Now == nil {
 		t.Now = time.Now
+	}
+	if t.FirstRead == nil {
+		t.FirstRead = func() int64 { return t.Now().UnixMilli() }
 	}
 	t.DiskTimeout = cmp.Or(t.DiskTimeout, 10*time.Minute)
 	t.StopTimeout = cmp.Or(t.StopTimeout, 30*time.Second)

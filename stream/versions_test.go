@@ -63,8 +63,8 @@ func TestVersionedJoinOutlivesItsProcess(t *testing.T) {
 			at := 1000 * (back + 1)
 			for second, price := range map[int]string{at - 1: fmt.Sprintf("d%dtrue", back-1), at + 99: fmt.Sprintf("a%dtrue", back),
 				at + 149: fmt.Sprintf("b%dtrue", back), at + 199: "false", at + 299: fmt.Sprintf("c%dtrue", back), at + 301: fmt.Sprintf("d%dtrue", back)} {
-				if second == 999 {
-					price = "false"
+				if second == 999 { // the order is old, so it finds the first version
+					price = "a0true"
 				}
 				order := fmt.Sprintf("%d in %d", second, round)
 				c.produce(orders, each(second, order)...)

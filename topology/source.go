@@ -192,8 +192,8 @@ func StartLatest() SourceOption {
 	return option(func(s *options) { s.start = plan.Latest })
 }
 
-// LoadFirst processes a topic's existing records before all other input. Use it when a table's timestamps are newer
-// than the stream that you join it with, such as customers imported today and orders from last year.
+// LoadFirst processes a topic's existing records before all other input. A join then gives old records the table's latest
+// rows. Without the option, it gives them the rows of their own time, or else each key's first row.
 //
 // The option applies to the records that are in the topic when the app first starts, or when it starts after a reset.
 // Those records don't advance event time. Later records are processed in event-time order as usual.

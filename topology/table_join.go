@@ -16,6 +16,9 @@ import (
 //
 //	priced := orders.JoinTable(prices, Order.WithPrice)
 //
+// A record from before the app first read the table finds the row of its own event time, or else its key's first retained
+// row. So last year's orders match the customers that you have imported today.
+//
 // The stream's and the table's topics must have the same number of partitions, which the app checks at startup. f
 // must not retain or modify the table's value.
 func (s *Stream[K, V]) JoinTable[T, R any](table *Table[K, T], f func(V, T) R, opts ...Option) *Stream[K, R] {

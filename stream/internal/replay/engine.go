@@ -100,7 +100,8 @@ func (r *replay) process(ctx context.Context) error {
 	defer e.intake.Close()
 	e.worker = worker.New(&worker.Config{
 		App: r.App, Plan: r.Plan, ExactlyOnce: true, Now: time.Now, Topics: e, Observer: e, Globals: globals, Replay: true,
-		Present:        func() int64 { return time.Now().UnixMilli() },
+		Present:   func() int64 { return time.Now().UnixMilli() },
+		FirstRead: func() int64 { return time.Now().UnixMilli() }, Replayed: e.firstRead,
 		CommitInterval: commitInterval, TransactionTimeout: never, CheckpointInterval: never,
 		RestartTask: func(report.TaskFailure) bool { return false }, // operators' own error policies can still retry
 		CacheBytes:  func() int { return r.budget.Cache(r.Plan, r.layout.Tasks) },

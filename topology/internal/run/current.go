@@ -19,6 +19,8 @@ type current struct {
 	// waiting. A downstream call inherits this time; otherwise the record would look newer than it is, and other records
 	// could overtake it.
 	CallingSince int64
+	// Lookup is set while a stream-table join looks up a table that has a [History].
+	Lookup StreamLookup
 	// Partial is set while an aggregation merges a partial aggregate.
 	Partial Partial
 	// Trace is the current record's span, if the record belongs to a sampled trace (see trace.go). dropped is the error

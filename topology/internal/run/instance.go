@@ -60,8 +60,8 @@ type Instance struct {
 	// the contents of its dead letter. See [StandIn].
 	standIns   map[AnyRecord]func() encodedInput
 	afterFlush []func() error
-	// earlyLookups tracks the lookups that found a table still empty, by the table's node ID.
-	earlyLookups map[int]*EarlyLookups
+	// histories has the histories of the tables that stream-table joins look up.
+	histories []*History
 	// retractors exist only in a rebuild. collectedSinks exist only after a cutover, and are keyed by store name.
 	retractors     []*retractor
 	collectedSinks map[string]*collectedSink
@@ -78,8 +78,8 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 	i := &Instance{
 		Ctx: ctx, Graph: g, Registry: registry, Tables: map[int]any{}, LateCopies: map[int][]any{}, part: part, code: code, nodes: newNodes(g, part),
 		sinks: sinks, deadLetters: deadLetters, entries: map[string]*Inlet{}, standIns: map[AnyRecord]func() encodedInput{},
-		collectedSinks: map[string]*collectedSink{}, earlyLookups: map[int]*EarlyLookups{},
-		before: map[int]func(*plan.Record) (bool, error){}, Paths: NewPaths(g, code), sourceIndexes: part.SourceIndexes(),
+		collectedSinks: map[string]*collectedSink{},
+		before:         map[int]func(*plan.Record) (bool, error){}, Paths: NewPaths(g, code), sourceIndexes: part.SourceIndexes(),
 	}
 	i.eventTimes = g.EventTimes(i.FormerLag)
 	i.latestRebuild = i.newLatestRebuild()
@@ -107,6 +107,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 		i.topics = append(i.topics, ctx.TopicName(index))
 		topic := code[g.Nodes[id].Origin].Topic
 		i.sources = append(i.sources, newSource(i, g.Nodes[id], topic, index))
+		i.sources[index].awaitHistories(i.historiesFor(g.Nodes[id]))
 	}
 	return i, nil
 }

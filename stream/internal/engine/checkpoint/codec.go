@@ -52,6 +52,8 @@ func (c Checkpoint) Encode() (string, error) {
 		c.Provenance.LostUntil = 0 // the timeline includes it
 	case len(c.Input.Failures) > fewestSpans:
 		c.Input.Failures = c.Input.Failures.mergedTo(fewestSpans)
+	case c.Task.Promises.hasMisses():
+		c.Task.Promises = c.Task.Promises.withoutMisses()
 	case t.Ahead != nil: // the last resort before the task has to stop
 		c.Timeline.Ahead = nil
 	default:

@@ -133,10 +133,14 @@ func (s Split) isValid() bool {
 // includes the greatest commit count and event times among them.
 func (c Checkpoint) AsParent(siblings []Checkpoint) Checkpoint {
 	for _, sibling := range siblings {
+		if sibling.Task.Commits > c.Task.Commits {
+			c.Task.Promises = c.Task.Promises.WithFirstReads(sibling.Task.Promises.FirstReads())
+		}
 		c.Task.Commits = max(c.Task.Commits, sibling.Task.Commits)
 		c.Task.StreamTime = max(c.Task.StreamTime, sibling.Task.StreamTime)
 		c.Task.LatestTurn.Time = max(c.Task.LatestTurn.Time, sibling.Task.LatestTurn.Time)
 	}
+	c.Task.Promises = c.Task.Promises.withUnknownEnds()
 	c.Input.Postponed = 0 // an added partition may contain earlier records
 	return c
 }

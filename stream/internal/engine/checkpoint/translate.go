@@ -27,6 +27,7 @@ func (c Checkpoint) Translate(partition int32, to Copy) Checkpoint {
 	c.TopicID = to.TopicID
 	c.Input = c.Input.translate(partition, to)
 	c.Timeline = c.Timeline.translate(partition, to)
+	c.Task.Promises = c.Task.Promises.withUnknownEnds()
 	c.Changelogs = nil // the changelogs are copied too, so their previous ends mean nothing
 	c.Provenance.Cluster = SumOf(to.Cluster)
 	c.Provenance.Cut = c.Provenance.Cut || to.Cut

@@ -25,6 +25,7 @@ type Offset struct {
 // Begin sets the offset and the checkpoint at which a source starts. committed says whether they come from a commit. If
 // not, the next commit will include the offset even without new records, so that a later run can't start elsewhere.
 func (t *Task) Begin(source int, offset int64, committed bool, saved checkpoint.Checkpoint) {
+	t.histories.noteCommit(&saved.Task)
 	hasWatermarks := len(saved.Task.Promises) > 0 || saved.Input.Writers != nil
 	if hasWatermarks && saved.Task.Graces != t.cfg.Sub.Graces { // watermarks computed with other grace periods are invalid
 		saved.Task.Promises = nil
@@ -152,7 +153,7 @@ func (t *Task) saveTask() checkpoint.Task {
 		StreamTime: t.time.streamTime,
 		LatestTurn: t.latestTurnToSave(),
 		Marks:      slices.Clone(t.time.marks),
-		Promises:   t.promises(),
+		Promises:   t.histories.addTo(t.promises()),
 		Closed:     t.closedWindows(),
 		Tallies:    t.saveTallies(),
 	}
@@ -243,6 +244,7 @@ func (t *Task) Committed() error {
 		}
 	}
 	t.committed = t.saveTask()
+	t.histories.noteCommit(&t.committed)
 	t.committedAt = t.cfg.WallTime()
 	t.deploys.committed = t.deploys.current
 	for _, s := range t.merge.sources {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
 // Output writes to one topic.
@@ -28,6 +29,12 @@ type Shared struct {
 	// Cut is nil unless the task belongs to a rebuild. It returns the position that the rebuild must reach, or nil if
 	// that isn't known yet. The owner must not add input records at or beyond [Task.ReadLimit].
 	Cut func() *Cut
+	// FirstRead returns the event time that counts as now when the task first reads a table, see history.go. If it is nil or
+	// returns 0, no record counts as older than that.
+	FirstRead func() int64
+	// Replayed returns what the deployed app has committed about a table's topic, or false if the app hasn't read the topic. It
+	// is nil outside a replay.
+	Replayed func(topic string, partition int32) (checkpoint.FirstRead, bool)
 	// Replay is set if the input is recorded, see [plan.Context].
 	Replay bool
 	// Testing is set by package streamtest, see [plan.Context].
@@ -72,6 +79,9 @@ type Config struct {
 	// defaults to a [MemorySpill].
 	SortBytes int
 	Spill     Spill
+	// OpenHistory returns the log for a table's history, and PartitionCount describes its topic. Both are needed if FirstRead is set.
+	OpenHistory    func(table, topic string) HistoryLog
+	PartitionCount func(topic string) int32
 	// OutOfOrder is called for each record from an ordered source that is processed after a later record.
 	OutOfOrder func(topic string)
 	// CacheBytes is the size of the write-back caches of all operators together.

@@ -59,6 +59,13 @@ func (f *failures) stopBefore(chosen *source) bool {
 	return r.isNext
 }
 
+// postponeIsolated is called if the task can't run its next record yet, so that the owner goes back to calling Process.
+func (f *failures) postponeIsolated() {
+	if f.isolated != nil {
+		f.isolated.isNext = false
+	}
+}
+
 // cutBeforeIsolated ends a batch before the isolated record. The batch keeps at least its head.
 func (f *failures) cutBeforeIsolated(s *source, batch []plan.Record) []plan.Record {
 	if f.isolated == nil || f.isolated.Source != s.index {

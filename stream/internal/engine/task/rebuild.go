@@ -15,6 +15,10 @@ type Cut struct {
 	Included map[string][]checkpoint.Bookmark
 	// CurrentRows lists the compacted inputs and the changelogs whose rows precede all other input.
 	CurrentRows []string
+	// NewInputs lists the inputs that the serving program doesn't read.
+	NewInputs []string
+	// Served has the serving program's commits in its inputs and repartition topics, by partition.
+	Served map[int32][]checkpoint.Commit
 	// Bounds limits event time, by store and partition.
 	Bounds map[string][]plan.Bounds
 	// Step is the step that tasks should complete next. Drained is set if the serving program has drained or stopped,
@@ -106,6 +110,7 @@ func (t *Task) followCut() {
 	r := &t.rebuild
 	if cut := t.cfg.Cut(); cut != r.cut {
 		r.cut = cut
+		t.histories.followCut(cut)
 		partition := t.cfg.ID.Partition
 		for _, s := range t.merge.sources {
 			s.cut = cut.of(s.topic, partition)

@@ -135,7 +135,7 @@ func (t *Task) Reread(source int) bool {
 // Needs reports whether a source is ready for its next chunk. If so, the task no longer uses the previous chunk.
 func (t *Task) Needs(source int) bool {
 	s := t.sources[source]
-	return s.exists && !s.mustRefetch && s.input.wantsChunk()
+	return s.exists && !s.mustRefetch && s.input.wantsChunk() && !t.histories.areAwaited()
 }
 
 // Add adds the next chunk of a source for which Needs has returned true. next is the offset after the chunk, and epoch
@@ -143,6 +143,7 @@ func (t *Task) Needs(source int) bool {
 // chunk only advances the position, for example past transaction markers.
 func (t *Task) Add(source int, records []plan.Record, next int64, epoch int32) {
 	t.awaitRowsFor(t.sources[source], records)
+	t.histories.noteChunk(t.sources[source], records)
 	buffer := &t.sources[source].buffer
 	before := buffer.end
 	buffer.add(records, next, epoch)

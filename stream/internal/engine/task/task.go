@@ -39,6 +39,7 @@ type Task struct {
 	deploys   deploys
 	rebuild   rebuild
 	gaps      gaps
+	histories histories
 	failures  failures
 	tallies   []tally
 	operatorStatus
@@ -157,6 +158,7 @@ func (t *Task) Start(isolating bool) (err error) {
 	t.noticeGap()
 	t.startBackfills()
 	t.startTallies()
+	t.histories.rewind()
 	return t.openOperators()
 }
 
@@ -190,6 +192,9 @@ func (t *Task) Process(budget int) (int, error) {
 	}
 	if t.isBackfilling() { // unlike a copy, this runs operators, so the task must not be resting
 		return t.backfill(budget)
+	}
+	if err := t.loadHistories(); err != nil || t.histories.areAwaited() {
+		return t.effort.steps, err
 	}
 	t.followTargets()
 	if err := t.followProgress(); err != nil {
@@ -322,7 +327,7 @@ func (t *Task) WaitsUntil() (int64, bool) {
 
 // Punctuate runs the timers that are due.
 func (t *Task) Punctuate() (err error) {
-	if t.rebuild.resting || t.isCopying() {
+	if t.rebuild.resting || t.isCopying() || t.histories.holdTimers() {
 		t.wake = math.MaxInt64
 		return nil
 	}
@@ -348,7 +353,7 @@ func (t *Task) Full() bool { return t.flushLimit > 0 && t.processor.Pending() >=
 // Close closes the operators and stores. It discards uncommitted changes.
 func (t *Task) Close() error {
 	t.cfg.Spill.Clear()
-	failed := []error{t.closeOperators()}
+	failed := []error{t.closeOperators(), t.histories.close()}
 	for _, store := range t.cfg.Stores {
 		failed = append(failed, store.Close())
 	}

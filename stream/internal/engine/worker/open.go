@@ -240,6 +240,7 @@ func (t *Task) create() {
 		Progress:   func() plan.Progress { return w.cfg.Topics.Progress(t.Sub.ID) },
 		CacheBytes: w.cfg.CacheBytes(), OutOfOrder: observer.OutOfOrder, Deployment: t.found.deployment,
 		Dropped: observer.Dropped, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall,
+		OpenHistory: t.openHistory, PartitionCount: func(topic string) int32 { return t.layout.Partitions[topic] },
 	}
 	if w.cfg.SortBytes != nil {
 		cfg.SortBytes = w.cfg.SortBytes()

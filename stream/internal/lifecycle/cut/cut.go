@@ -141,12 +141,14 @@ func (r *Rebuild) At(rebuilt, served *progress.Snapshot, isFinal bool, missed pl
 	cut := &task.Cut{
 		Inputs: map[string][]checkpoint.Commit{}, Bounds: map[string][]plan.Bounds{}, Ends: map[string][]int64{},
 		Step: checkpoint.Step{Cut: 1}, Included: r.pending.Seeds.Included, CurrentRows: r.pending.LoadFirst,
+		NewInputs: r.pending.NewInputs, Served: map[int32][]checkpoint.Commit{},
 	}
 	p := &Position{Cut: cut, Rebuild: r, served: served, rebuilt: rebuilt, commits: commitsIn(served, topics)}
 	p.placeInUnreadInputs(isFinal, missed)
 	for _, partitions := range p.commits { // number the cut with a sum that grows with every commit
-		for _, commit := range partitions {
+		for n, commit := range partitions {
 			cut.Step.Cut += commit.Offset + commit.Checkpoint.Task.Commits
+			cut.Served[int32(n)] = append(cut.Served[int32(n)], commit)
 		}
 	}
 	p.ServingHasRecords = len(served.Waiting(places)) > 0

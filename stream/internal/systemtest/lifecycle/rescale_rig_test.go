@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/broker/brokertest"
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream"
 	"github.com/leatlog/leat/stream/admin"
@@ -64,6 +65,7 @@ func newRescaleRig(t *testing.T) *rescaleRig {
 			r.problems = append(r.problems, err.Error())
 		},
 	}
+	sealed.Edit(&r.config).FirstRead = func() int64 { return 0 } // the input is live, but its event times are simulated
 	var err error
 	r.client, err = client.New(client.Config{Bootstrap: r.config.Bootstrap})
 	r.must(err)

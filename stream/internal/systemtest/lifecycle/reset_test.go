@@ -169,5 +169,5 @@ func TestResetRefusesLookupsInACompactedTable(t *testing.T) {
 	c.config.AcceptLostRecords = true
 	c.reset()
 	c.run(enriched())
-	c.expect(c.values(out.Name), "a aOslo a")
+	c.expect(c.values(out.Name), "a aOslo aRome") // the record is now old, and finds the first retained row
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/secured"
 	"github.com/leatlog/leat/stream"
@@ -128,7 +129,8 @@ func newLife(t *testing.T, seed uint64, kafka string, chosen []step) *life {
 		CommitInterval: 20 * time.Millisecond, CheckpointInterval: 300 * time.Millisecond, SessionTimeout: timeout, TransactionTimeout: timeout,
 		OrderDelay: 10 * time.Millisecond, IdleTimeout: shortIdleTime,
 	}
-	if l.oneIn(2) { // more records then wait in the app during the steps
+	sealed.Edit(&l.settings).FirstRead = func() int64 { return 0 } // the input is live, but its event times are simulated
+	if l.oneIn(2) {                                                // more records then wait in the app during the steps
 		l.settings.IdleTimeout = time.Hour
 	}
 	log, err := os.Create(filepath.Join(l.dir, "log"))

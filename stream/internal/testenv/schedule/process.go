@@ -93,7 +93,8 @@ func (p *process) start() {
 		k.Host = p.NewHost(p.Configure(&worker.Config{
 			ExactlyOnce: !w.opts.AtLeastOnce, Topics: p, Observer: &k.observer, Globals: p.globals.Readers,
 			CommitInterval: never, TransactionTimeout: never, CheckpointInterval: never,
-			Sparing: w.sparing, Alignment: alignment, CorrectionRows: 1 + int(w.seed%3),
+			FirstRead: w.opts.FirstRead,
+			Sparing:   w.sparing, Alignment: alignment, CorrectionRows: 1 + int(w.seed%3),
 			Now:         func() time.Time { return w.now },
 			RestartTask: func(report.TaskFailure) bool { return false },
 			Backend:     func(state.Spec) state.Backend { return backend },

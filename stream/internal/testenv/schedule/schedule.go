@@ -73,6 +73,8 @@ type Options struct {
 	Start time.Time
 	// Present is the time beyond which event times lie in the future, in milliseconds since the epoch. If it is 0, none does.
 	Present int64
+	// FirstRead, if set, returns the event time at which an app first reads a table. Earlier records look up the table's history.
+	FirstRead func() int64
 	// Stores makes Run fill in Outcome.Stores.
 	Stores bool
 	// Former is an optional plan to run first. At a random moment, a deploy replaces it with the plan passed to [Run].

@@ -63,18 +63,14 @@ func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R) run.Compile {
 	return joinTable(spec, left, f, func(i *run.Instance, n *graph.Node, in *run.Inlet) finder[K, V, T] {
 		var table stores.Lookup[K, T] // resolved on first use, because the table is compiled after this operator
-		countMiss := i.MissCounter(n)
 		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
 			if in.NoKey(r) {
 				return value, false, true, nil
 			}
 			if table == nil {
-				table = i.Tables[n.Tables[0]].(stores.Lookup[K, T])
+				table = stores.ForStream[K, T](i, n)
 			}
 			value, found, err = table.Lookup(r.Key, r.Time.UnixMilli())
-			if err == nil && !found {
-				err = countMiss(r.Time.UnixMilli())
-			}
 			return value, found, false, err
 		}
 	})

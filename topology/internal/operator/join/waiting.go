@@ -22,17 +22,17 @@ type WaitingJoin[K, V, T, R any] struct {
 
 type waitingJoiner[K, V, T, R any] struct {
 	*backlog.Queues
-	in        *run.Inlet
-	spec      *WaitingJoin[K, V, T, R]
-	ctx       plan.Context
-	node      *graph.Node
-	table     stores.Lookup[K, T]
-	next      *run.Outlet[K, R]
-	unmatched run.Sink[K, V]
-	out       run.Record[K, R]
-	waiting   run.Record[K, V]
-	raw       []byte
-	countMiss func(timestamp int64) error
+	in   *run.Inlet
+	spec *WaitingJoin[K, V, T, R]
+	ctx  plan.Context
+	node *graph.Node
+	// table is for the records that have waited. onArrival is the same table, but may answer from its history.
+	table, onArrival stores.Lookup[K, T]
+	next             *run.Outlet[K, R]
+	unmatched        run.Sink[K, V]
+	out              run.Record[K, R]
+	waiting          run.Record[K, V]
+	raw              []byte
 	// overdue is the turn for the records whose deadlines a deploy has moved into the past.
 	overdue plan.Turn
 }
@@ -41,7 +41,7 @@ type waitingJoiner[K, V, T, R any] struct {
 func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any {
 	j := &waitingJoiner[K, V, T, R]{
 		Queues: backlog.NewQueues(i, n), in: run.NewInlet(i, n, run.Erase(spec.Input)), spec: spec, ctx: i.Ctx, node: n,
-		next: run.Next[K, R](i, n), unmatched: run.Side[K, V](i, spec.Unmatched).Send, countMiss: i.MissCounter(n),
+		next: run.Next[K, R](i, n), unmatched: run.Side[K, V](i, spec.Unmatched).Send,
 	}
 	if len(i.Graph.Readers(spec.Unmatched)) == 0 {
 		j.unmatched = func(r *run.Record[K, V]) error {
@@ -58,6 +58,7 @@ func (spec *WaitingJoin[K, V, T, R]) Compile(i *run.Instance, n *graph.Node) any
 
 func (j *waitingJoiner[K, V, T, R]) Open() error {
 	j.table = j.in.I.Tables[j.node.Tables[0]].(stores.Lookup[K, T])
+	j.onArrival = stores.ForStream[K, T](j.in.I, j.node)
 	j.overdue = j.in.I.OverdueTurn(j.node)
 	return nil
 }
@@ -98,7 +99,7 @@ func (j *waitingJoiner[K, V, T, R]) process(r *run.Record[K, V]) error {
 		return err
 	}
 	if !waits {
-		if done, err := j.join(r); done || err != nil {
+		if done, err := j.join(j.onArrival, r); done || err != nil {
 			return err
 		}
 	}
@@ -107,8 +108,8 @@ func (j *waitingJoiner[K, V, T, R]) process(r *run.Record[K, V]) error {
 }
 
 // join emits the result of a record. done is false if the table has no row for it.
-func (j *waitingJoiner[K, V, T, R]) join(r *run.Record[K, V]) (done bool, err error) {
-	row, found, err := j.table.Lookup(r.Key, r.Time.UnixMilli())
+func (j *waitingJoiner[K, V, T, R]) join(table stores.Lookup[K, T], r *run.Record[K, V]) (done bool, err error) {
+	row, found, err := table.Lookup(r.Key, r.Time.UnixMilli())
 	switch {
 	case err != nil:
 		return true, j.in.Settle(err, r)
@@ -129,7 +130,7 @@ func (j *waitingJoiner[K, V, T, R]) joinWaiting(r *run.Record[K, V]) (done bool,
 			}
 		}()
 	}
-	return j.join(r)
+	return j.join(j.table, r)
 }
 
 // emitQueue emits a key's queued records in order, starting at w, until one finds no row. It reports whether a record
@@ -148,10 +149,7 @@ func (j *waitingJoiner[K, V, T, R]) emitQueue(w *backlog.Queued, giveUp bool) (w
 		done, err := j.joinWaiting(&j.waiting)
 		if !done && giveUp {
 			done = true
-			err = j.countMiss(j.waiting.Time.UnixMilli())
-			if err == nil {
-				err = j.unmatched(&j.waiting)
-			}
+			err = j.unmatched(&j.waiting)
 		}
 		i.Trace = former
 		if !done || err != nil {

@@ -13,14 +13,14 @@ import (
 func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 	t := stores.NewKeyedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K]))
 	t.Cache.WriteOnly = !n.LookedUp
-	early := i.EarlyLookups(n)
-	early.Watch()
+	history := t.AddHistory(i, n, spec.Value)
 	in := run.NewInlet(i, n, run.Erase(spec))
 	own := valueOwner(spec, i, n, in)
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
 		}
+		history.NoteRecord(r.Time.UnixMilli())
 		value, err := own(r)
 		if err == nil && !in.NoValue(r) {
 			err = t.Check(value)
@@ -39,7 +39,6 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 			t.Cache.Remove(e, r.Time.UnixMilli())
 		default:
 			t.Set(e, value, r.Time.UnixMilli())
-			early.RowArrived(r.Time.UnixMilli(), false)
 		}
 		e.Timestamp = r.Time.UnixMilli() // the row takes this record's timestamp, even if that is earlier than before
 		if err := stores.CheckLateCopy(i, n, r.Key, r.Time.UnixMilli()); err != nil {
@@ -63,14 +62,14 @@ func valueOwner[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node, 
 // Versioned keeps the values of each key by event time.
 func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 	v := stores.NewVersionedTable(i, n, spec.Key, spec.Value, stores.NewEmitter(run.Next[K, V](i, n), stores.SameKey[K]))
-	early := i.EarlyLookups(n)
-	early.Watch()
+	history := v.AddHistory(i, n, spec.Value)
 	in := run.NewInlet(i, n, run.Erase(spec))
 	own := valueOwner(spec, i, n, in)
 	return run.Sink[K, V](func(r *run.Record[K, V]) error {
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
 		}
+		history.NoteRecord(r.Time.UnixMilli())
 		value, err := own(r)
 		if err != nil {
 			return in.Handle(err, r)
@@ -84,7 +83,6 @@ func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) a
 		case !stored:
 			return in.Drop(plan.DropLate)
 		}
-		early.RowArrived(r.Time.UnixMilli(), true)
 		if err := stores.CheckLateCopy(i, n, r.Key, r.Time.UnixMilli()); err != nil {
 			return err
 		}

@@ -1,0 +1,209 @@
+package checkpoint
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+// FirstRead is what a rebuild or a replay must know to give old records the same table rows as a task did. An old record is one
+// from before Since, and looks up the table's [plan.History].
+//
+// Suppose that an old order finds no customer, and that the customer signs up a month later. A replay would find that row,
+// because it is the key's first. So the task remembers how much the topic held when the order missed.
+type FirstRead struct {
+	// Topic is the table's input topic.
+	Topic NameSum
+	// Since is the time at which the task first read the topic. If it is 0, no record is old.
+	Since int64
+	// Misses has an entry for each horizon at which old records have found no row.
+	Misses []Misses
+}
+
+// Misses describes the old records that have found no row below a horizon.
+type Misses struct {
+	// From is the least time of the records' turns, and Last the latest turn. Last has no rank, because a replay has its own ranks.
+	From    int64
+	Last    plan.Turn
+	Horizon Horizon
+}
+
+// Horizon says how much a table's topic held.
+type Horizon struct {
+	// Time is the greatest event time of any row, or plan.NoTime.
+	Time int64
+	// End is the end offset of the task's own partition. It is [UnknownEnd] if the task reads the history from several
+	// partitions, and after the offsets have changed. Time then decides alone.
+	End int64
+}
+
+// UnknownEnd is a value of [Horizon.End].
+const UnknownEnd = -1
+
+// mostMisses limits [FirstRead.Misses].
+const mostMisses = 6
+
+// Includes reports whether the topic already held a row. offset is UnknownEnd if the row may be from another partition.
+func (h Horizon) Includes(time, offset int64) bool {
+	if h.End == UnknownEnd || offset == UnknownEnd {
+		return time <= h.Time
+	}
+	return offset < h.End
+}
+
+func (h Horizon) compare(other Horizon) int {
+	if h.End == UnknownEnd || other.End == UnknownEnd {
+		return cmp.Compare(h.Time, other.Time)
+	}
+	return cmp.Compare(h.End, other.End)
+}
+
+func withoutRank(t *plan.Turn) plan.Turn {
+	return plan.Turn{Time: t.Time, Partition: t.Partition, Offset: t.Offset}
+}
+
+func (m *Misses) covers(turn *plan.Turn) bool {
+	own := withoutRank(turn)
+	return m.From <= own.Time && own.Compare(&m.Last) <= 0
+}
+
+// extend makes m cover the records of other too.
+func (m *Misses) extend(other Misses) {
+	m.From = min(m.From, other.From)
+	if other.Last.Compare(&m.Last) > 0 {
+		m.Last = other.Last
+	}
+}
+
+// HorizonAt returns the horizon that limits a record's lookup in a rebuild or a replay, or false if there is none.
+func (f *FirstRead) HorizonAt(turn *plan.Turn) (least Horizon, found bool) {
+	for i := range f.Misses {
+		if m := &f.Misses[i]; m.covers(turn) && (!found || m.Horizon.compare(least) < 0) {
+			least = m.Horizon
+			found = true
+		}
+	}
+	return least, found
+}
+
+// NoteMiss records that an old record has found no row below a horizon.
+//
+// If the list is full, two neighbors are merged, and keep the later horizon. A replay may then find a row that the task has
+// missed, but it won't miss one for that reason.
+func (f *FirstRead) NoteMiss(turn *plan.Turn, horizon Horizon) {
+	miss := Misses{From: turn.Time, Last: withoutRank(turn), Horizon: horizon}
+	if n := len(f.Misses); n > 0 && f.Misses[n-1].Horizon.compare(horizon) == 0 {
+		f.Misses[n-1].extend(miss)
+		return
+	}
+	f.Misses = append(f.Misses, miss)
+	if len(f.Misses) <= mostMisses {
+		return
+	}
+	gapAfter := func(i int) int64 { return f.Misses[i+1].Horizon.Time - f.Misses[i].Horizon.Time }
+	closest := 0
+	for i := range len(f.Misses) - 1 {
+		if gapAfter(i) < gapAfter(closest) {
+			closest = i
+		}
+	}
+	f.Misses[closest+1].extend(f.Misses[closest])
+	f.Misses = slices.Delete(f.Misses, closest, closest+1)
+}
+
+// FirstReadIn combines what the tasks of one partition have committed about a topic. Several tasks can have a copy of the table.
+func FirstReadIn(commits []Commit, topic string) FirstRead {
+	all := FirstRead{Topic: SumOf(topic)}
+	for _, c := range commits {
+		for _, f := range c.Checkpoint.Task.Promises.FirstReads() {
+			if f.Topic == all.Topic {
+				all.Since = max(all.Since, f.Since)
+				all.Misses = append(all.Misses, f.Misses...)
+			}
+		}
+	}
+	return all
+}
+
+// Leat 0.3 refuses a checkpoint with an unknown field, but ignores unknown entries in [Task.Promises]. So a FirstRead is stored
+// as such entries, each with two numbers: one for the topic and Since, followed by three for each of its Misses. Unlike
+// watermarks, these entries are valid whatever the grace periods are.
+var (
+	firstReadEntry = SumOf("@first-read")
+	missesEntry    = SumOf("@misses")
+)
+
+const entriesPerMisses = 3
+
+func entry(name NameSum, a, b int64) Promise {
+	return Promise{Topic: name, Watermark: plan.Watermark{Time: a, Due: b}}
+}
+
+func (p Promise) isOfFirstRead() bool { return p.Topic == firstReadEntry || p.Topic == missesEntry }
+
+// WithFirstReads returns a copy that has the given FirstReads, and no others.
+func (p Promises) WithFirstReads(reads []FirstRead) Promises {
+	var all Promises
+	for _, f := range reads {
+		all = append(all, entry(firstReadEntry, int64(f.Topic), f.Since))
+		for _, m := range f.Misses {
+			all = append(all,
+				entry(missesEntry, m.From, m.Last.Time),
+				entry(missesEntry, int64(m.Last.Partition), m.Last.Offset),
+				entry(missesEntry, m.Horizon.Time, m.Horizon.End))
+		}
+	}
+	for _, other := range p {
+		if !other.isOfFirstRead() {
+			all = append(all, other)
+		}
+	}
+	return all
+}
+
+// FirstReads returns the FirstReads among the entries. The caller may modify them.
+func (p Promises) FirstReads() (reads []FirstRead) {
+	lacksMisses := func(entry Promise) bool { return entry.Topic != missesEntry }
+	for len(p) > 0 {
+		head := p[0]
+		p = p[1:]
+		if head.Topic != firstReadEntry {
+			continue
+		}
+		f := FirstRead{Topic: NameSum(head.Watermark.Time), Since: head.Watermark.Due}
+		for ; len(p) >= entriesPerMisses && !slices.ContainsFunc(p[:entriesPerMisses], lacksMisses); p = p[entriesPerMisses:] {
+			times := p[0].Watermark
+			place := p[1].Watermark
+			horizon := p[2].Watermark
+			f.Misses = append(f.Misses, Misses{
+				From:    times.Time,
+				Last:    plan.Turn{Time: times.Due, Partition: int32(place.Time), Offset: place.Due},
+				Horizon: Horizon{Time: horizon.Time, End: horizon.Due},
+			})
+		}
+		reads = append(reads, f)
+	}
+	return reads
+}
+
+// withUnknownEnds returns a copy for a task whose partition has other offsets, as after a rescale or a move to another cluster.
+func (p Promises) withUnknownEnds() Promises {
+	reads := p.FirstReads()
+	for _, f := range reads {
+		for i := range f.Misses {
+			f.Misses[i].Horizon.End = UnknownEnd
+		}
+	}
+	return p.WithFirstReads(reads)
+}
+
+// hasMisses reports whether withoutMisses would save space.
+func (p Promises) hasMisses() bool { return slices.ContainsFunc(p, Promise.isOfMisses) }
+
+// withoutMisses returns a copy for a checkpoint that is too large.
+func (p Promises) withoutMisses() Promises {
+	return slices.DeleteFunc(slices.Clone(p), Promise.isOfMisses)
+}
+
+func (p Promise) isOfMisses() bool { return p.Topic == missesEntry }

@@ -1,0 +1,55 @@
+package checkpoint
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/leatlog/leat/internal/plan"
+)
+
+func TestFirstReadsAreStoredAmongThePromises(t *testing.T) {
+	prices := FirstRead{Topic: SumOf("prices"), Since: 1000}
+	prices.NoteMiss(&plan.Turn{Time: 10, Partition: plan.HandedOver}, Horizon{Time: plan.NoTime})
+	prices.NoteMiss(&plan.Turn{Time: 20, Partition: 3, Offset: 7}, Horizon{Time: 900, End: 5})
+	want := []FirstRead{prices, {Topic: SumOf("customers"), Since: 2000}}
+	c := Initial()
+	c.Task.Promises = Promises{}.With("out", plan.Watermark{Time: 5}).WithFirstReads(want[1:]).WithFirstReads(want)
+
+	decoded, err := Decode(encode(t, c))
+	if got := decoded.Task.Promises.FirstReads(); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+	if w, _ := decoded.Task.Promises.For("out"); w.Time != 5 {
+		t.Errorf("the watermark is %+v", w)
+	}
+	heir := Initial().AsParent([]Checkpoint{{Task: Task{Commits: 1, Promises: c.Task.Promises}}})
+	moved := c.Translate(0, Copy{Offset: func(_ int32, offset int64) int64 { return offset }})
+	for _, c := range []Checkpoint{heir, moved} {
+		f := FirstReadIn([]Commit{{Checkpoint: c}}, "prices")
+		if got, _ := f.HorizonAt(&plan.Turn{Time: 20}); f.Since != 1000 || got != (Horizon{Time: 900, End: UnknownEnd}) {
+			t.Errorf("with other offsets, it is %+v", f)
+		}
+	}
+}
+
+// However many misses there are, a replay sees at least the rows that each of them has seen.
+func TestMergedMissesHideNoRow(t *testing.T) {
+	var f FirstRead
+	const misses = 5 * mostMisses
+	for n := range int64(misses) {
+		f.NoteMiss(&plan.Turn{Time: n}, Horizon{Time: n * n, End: n})
+	}
+	exact := 0
+	for n := range int64(misses) {
+		horizon, found := f.HorizonAt(&plan.Turn{Time: n})
+		if !found || horizon.End < n {
+			t.Errorf("miss %d has the horizon %+v", n, horizon)
+		}
+		if horizon.End == n {
+			exact++
+		}
+	}
+	if _, found := f.HorizonAt(&plan.Turn{Time: misses}); found || exact != mostMisses {
+		t.Errorf("%d horizons are exact in %+v", exact, f.Misses)
+	}
+}

@@ -1,0 +1,340 @@
+package task
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/state"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+)
+
+// An app starts on 1 June. Its prices topic has 10 from January and 20 from May, and its customers topic has today's import.
+// Then a sale from March is loaded. The tables can't serve that sale: either the customer is still waiting for its turn, or it
+// has run, and so has the price from May.
+//
+// So a record from before the app first read a table, an old record, looks up the table's history. It finds the row of its own
+// event time, or else its key's first row. The history is a local index of all versions in the table's topic. The task builds it
+// by reading the topic a second time, independently of the merge, so it doesn't matter which rows the table has processed. The
+// table itself, and everything else that reads it, still gets each row at its turn.
+//
+// A lookup can't wait halfway through the operators. So before an old record runs, the task pauses, and reads the history up to
+// an end that it has looked up after fetching that record. One such pause covers all records fetched so far. It isn't needed if
+// the table has no row that is later than the record, which is the usual case for a backlog.
+//
+// The history has no changelog, because the topic can restore it. What the topic can't tell is in [checkpoint.FirstRead].
+
+// HistoryLog reads a table's topic for its history. It acquires its resources in Read.
+type HistoryLog interface {
+	// Read passes the next records of the given partitions to add, without blocking. It looks up where the partitions end at
+	// its first call, and again at each call after it has reported ReadAll. If add fails, Read will repeat those records.
+	Read(partitions []int32, add func(partition int32, records []plan.Record) error) (HistoryProgress, error)
+	// End returns the offset up to which a partition has been read.
+	End(partition int32) int64
+	// Store returns the store for the history, which starts empty. It is valid from Read's first result other than ReadNothing.
+	Store() state.Engine
+	// Reset deletes the store. A further Read starts over.
+	Reset() error
+}
+
+// HistoryProgress is the result of [HistoryLog.Read].
+type HistoryProgress int
+
+// The values of HistoryProgress.
+const (
+	ReadNothing HistoryProgress = iota
+	ReadSome
+	ReadAll
+)
+
+// keepHistoryMS is how long a task keeps a history that no record needs.
+const keepHistoryMS = 60 * 60 * 1000
+
+// history implements [plan.History]. It survives a Rewind.
+type history struct {
+	spec plan.HistorySpec
+	// source delivers the table's rows to the task.
+	source *source
+	log    HistoryLog
+	// versions is valid if isLoaded is set.
+	versions versionIndex
+	isLoaded bool
+
+	// isAwaited is set while the task pauses to read the history. isCurrent is set if the task has fetched no record since.
+	isAwaited, isCurrent bool
+	// isBypassed is set if the last call of Prepare has found that the table has the answer.
+	isBypassed bool
+	// latestRow is the greatest event time that the table has processed since the task was opened. The partition time may be earlier,
+	// because it ignores unconfirmed steps. knowsAllRows is set if the table had processed nothing before.
+	latestRow    int64
+	knowsAllRows bool
+	// neededAt is the wall time at which a record last needed the history.
+	neededAt int64
+
+	// firstRead is never nil. isServed is set if it is the serving program's, so that the task must repeat its misses.
+	firstRead *checkpoint.FirstRead
+	isServed  bool
+
+	host *Task
+}
+
+// histories has the histories of a task's tables.
+type histories struct {
+	all []*history
+	// own has the task's FirstReads for the next commit, and committed those of the last one.
+	own       []*checkpoint.FirstRead
+	committed map[checkpoint.NameSum]committedFirstRead
+	// cut is the latest cut of a rebuild, or nil.
+	cut *Cut
+}
+
+var _ plan.HistoryContext = taskContext{}
+
+// History implements plan.HistoryContext.
+func (c taskContext) History(spec plan.HistorySpec) plan.History {
+	t := c.t
+	if t.cfg.FirstRead == nil || !t.sources[spec.Source].exists {
+		return nil
+	}
+	if i := slices.IndexFunc(t.histories.all, func(h *history) bool { return h.spec.Table == spec.Table }); i >= 0 {
+		return t.histories.all[i]
+	}
+	h := &history{spec: spec, source: t.sources[spec.Source], latestRow: plan.NoTime, host: t}
+	h.knowsAllRows = h.source.start == 0
+	h.start()
+	if h.Since() == 0 && t.cfg.Cut == nil { // a rebuild may not know its cut yet
+		return nil
+	}
+	h.log = t.cfg.OpenHistory(spec.Table, spec.Topic)
+	t.histories.all = append(t.histories.all, h)
+	return h
+}
+
+// start prepares the history for operators that continue from the task's last commit.
+func (h *history) start() {
+	h.firstRead, h.isServed = h.host.firstReadOf(h)
+	reached := h.host.time.streamTime
+	mayHoldOldRecords := h.spec.HoldsRecords && reached != plan.NoTime && reached < h.Since()
+	if mayHoldOldRecords && !h.isLoaded {
+		h.isAwaited = true
+	}
+}
+
+// Since implements plan.History.
+func (h *history) Since() int64 { return h.firstRead.Since }
+
+// NoteRow implements plan.History.
+func (h *history) NoteRow(time int64) { h.latestRow = max(h.latestRow, time) }
+
+// Prepare implements plan.History.
+func (h *history) Prepare(time int64) bool {
+	h.isBypassed = h.tableHasNothingAfter(time)
+	if h.isBypassed {
+		return true
+	}
+	t := h.host
+	h.neededAt = t.cfg.WallTime()
+	if h.isCurrent {
+		return true
+	}
+	h.isAwaited = true
+	t.effort.needsChunk = true
+	t.failures.postponeIsolated()
+	return false
+}
+
+// tableHasNothingAfter reports whether the table has processed its whole partition, and has seen no time after the current
+// record's. The merge would not have let that record run if a row were on its way.
+//
+// A rebuild or a replay can't tell, because it may stop reading before the partition ends.
+func (h *history) tableHasNothingAfter(time int64) bool {
+	in, isInput := h.source.input.(externalInput)
+	cfg := &h.host.cfg
+	if !isInput || h.source.wasSplit() || h.spec.HoldsRecords || cfg.Cut != nil || cfg.Replay {
+		return false
+	}
+	return h.knowsAllRows && !h.source.hasHead() && max(h.latestRow, in.greatestSeen()) <= time
+}
+
+// Find implements plan.History.
+func (h *history) Find(key []byte, time int64, turn *plan.Turn) (plan.Version, bool, error) {
+	if h.isBypassed {
+		h.firstRead.NoteMiss(turn, checkpoint.Horizon{Time: h.latestRow, End: h.source.buffer.offset()})
+	}
+	if h.isBypassed || !h.isLoaded {
+		return plan.Version{}, false, nil
+	}
+	horizon, isLimited := h.firstRead.HorizonAt(turn)
+	isVisible := func(v *indexedVersion) bool { return !isLimited || horizon.Includes(v.Time, h.ownOffset(v)) }
+	if h.isServed {
+		v, _, err := h.versions.find(key, time, isVisible)
+		return v.Version, true, err
+	}
+
+	v, found, err := h.versions.find(key, time, func(*indexedVersion) bool { return true })
+	switch {
+	case err != nil:
+	case !found:
+		h.firstRead.NoteMiss(turn, h.horizon())
+	case !isVisible(&v):
+		h.host.warn(h.spec.Table, errAmongMisses)
+	}
+	return v.Version, true, err
+}
+
+var errAmongMisses = errors.New("an old record has found its row, but a rebuild or a replay will not find that row, " +
+	"because other records from the same time were joined before the row was imported: to join all of them with it, reset the app")
+
+// isScattered reports whether the task's keys can have rows in other partitions than its own.
+func (h *history) isScattered() bool { return h.source.spec.Internal || h.source.wasSplit() }
+
+func (h *history) ownOffset(v *indexedVersion) int64 {
+	if h.isScattered() {
+		return checkpoint.UnknownEnd
+	}
+	return v.offset
+}
+
+func (h *history) horizon() checkpoint.Horizon {
+	if h.isScattered() {
+		return checkpoint.Horizon{Time: h.versions.greatestTime, End: checkpoint.UnknownEnd}
+	}
+	return checkpoint.Horizon{Time: h.versions.greatestTime, End: h.log.End(h.source.number)}
+}
+
+// partitions returns the partitions that can hold rows for the task's keys. Each rescale has multiplied the partition count, so a
+// key's earlier partitions are among the remainders of its current one. A repartition can bring a row from anywhere.
+func (h *history) partitions() (list []int32) {
+	count := h.host.cfg.PartitionCount(h.spec.Topic)
+	own := h.source.number
+	for n := int32(1); n <= count; n++ {
+		switch {
+		case h.source.spec.Internal:
+			list = append(list, n-1)
+		case h.source.wasSplit() && count%n == 0, n == count:
+			list = append(list, own%n)
+		}
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// load reads the next chunk of an awaited history. It reports whether there may be more to read at once.
+func (h *history) load() (bool, error) {
+	progress, err := h.log.Read(h.partitions(), h.add)
+	if err != nil {
+		return false, fmt.Errorf("read the history of table %q from topic %s: %w", h.spec.Table, h.spec.Topic, err)
+	}
+	if progress == ReadAll {
+		h.versions.open(h.log.Store())
+		h.isLoaded = true
+		h.isCurrent = true
+		h.isAwaited = false
+		h.neededAt = h.host.cfg.WallTime()
+		h.host.punctuateSoon()
+	}
+	return progress == ReadSome, nil
+}
+
+func (h *history) add(partition int32, records []plan.Record) error {
+	h.versions.open(h.log.Store())
+	wasLoaded := h.loadedFirstIn(partition)
+	for i := range records {
+		r := &records[i]
+		isLoadedFirst := wasLoaded(r) || plan.IsSnapshot(r.Headers)
+		var nth uint32
+		err := h.spec.Extract(r, func(key []byte, v plan.Version) {
+			switch {
+			case isLoadedFirst:
+				v.Time = 0
+			case v.Removed && !h.spec.IsVersioned: // as in the table, a tombstone removes all earlier rows of its key
+				v.Time = max(v.Time, h.versions.reached[partition])
+			}
+			h.versions.add(key, indexedVersion{Version: v, partition: partition, offset: r.Offset}, nth)
+			nth++
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return h.versions.flush()
+}
+
+// loadedFirstIn returns a function that reports whether LoadFirst applies to a record, whose rows are then valid from the beginning.
+// The task knows the offsets only for its own partition. Elsewhere, it goes by the time at which the record was written.
+func (h *history) loadedFirstIn(partition int32) func(*plan.Record) bool {
+	if h.source.spec.Internal || partition != h.source.number {
+		return func(r *plan.Record) bool { return h.spec.LoadFirst && r.Timestamp < h.Since() }
+	}
+	loadedUntil := h.source.input.save().LoadedUntil()
+	return func(r *plan.Record) bool { return r.Offset < loadedUntil }
+}
+
+// isUnused reports whether the history should be deleted to free its disk space.
+func (h *history) isUnused() bool {
+	t := h.host
+	mayHoldOldRecords := h.spec.HoldsRecords && t.time.streamTime < h.Since()
+	return h.isLoaded && !h.isAwaited && !mayHoldOldRecords && t.cfg.WallTime()-h.neededAt > keepHistoryMS
+}
+
+func (h *history) reset() error {
+	h.versions = versionIndex{}
+	h.isLoaded = false
+	h.isCurrent = false
+	return h.log.Reset()
+}
+
+// areAwaited reports whether the task is pausing to read a history. It accepts no input meanwhile, so that the history stays current.
+func (hs *histories) areAwaited() bool {
+	return slices.ContainsFunc(hs.all, func(h *history) bool { return h.isAwaited })
+}
+
+// holdTimers reports whether timers must not fire yet, because they could release an old record.
+func (hs *histories) holdTimers() bool {
+	return slices.ContainsFunc(hs.all, func(h *history) bool { return h.isAwaited && h.spec.HoldsRecords && !h.isLoaded })
+}
+
+// loadHistories continues to read the histories that the task waits for, and deletes those that it no longer needs.
+func (t *Task) loadHistories() (err error) {
+	defer t.recoverTo(&err)
+	for _, h := range t.histories.all {
+		if h.isUnused() {
+			if err := h.reset(); err != nil {
+				return t.wrap(fmt.Errorf("delete the history of table %q: %w", h.spec.Table, err))
+			}
+		}
+		if !h.isAwaited {
+			continue
+		}
+		moved, err := h.load()
+		if err != nil {
+			return t.wrap(err)
+		}
+		if moved {
+			t.effort.steps += maxRun
+		}
+	}
+	return nil
+}
+
+// noteChunk is called before a source's buffer receives a chunk.
+func (hs *histories) noteChunk(s *source, records []plan.Record) {
+	if len(records) == 0 {
+		return
+	}
+	for _, h := range hs.all {
+		h.isCurrent = false
+		if s == h.source && s.buffer.end == 0 {
+			h.noteFirstRows()
+		}
+	}
+}
+
+func (hs *histories) close() error {
+	var failed []error
+	for _, h := range hs.all {
+		failed = append(failed, h.reset())
+	}
+	return errors.Join(failed...)
+}

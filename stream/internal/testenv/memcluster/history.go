@@ -1,0 +1,24 @@
+package memcluster
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/stream/internal/engine/worker"
+)
+
+// ListOffsets implements [worker.HistoryCluster].
+func (h *Host) ListOffsets(_ context.Context, partitions []client.Partition, which int64) (map[client.Partition]int64, error) {
+	offsets := map[client.Partition]int64{}
+	for _, p := range partitions {
+		if which == client.LatestOffset {
+			offsets[p] = h.cluster.end(p)
+		}
+	}
+	return offsets, nil
+}
+
+// FetchHistory implements [worker.HistoryCluster].
+func (h *Host) FetchHistory(p client.Partition, from int64) worker.Feed {
+	return &feed{host: h, partition: p, next: from}
+}

@@ -1,0 +1,70 @@
+package program_test
+
+import (
+	"maps"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
+	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/topology"
+	"github.com/leatlog/leat/topology/serde"
+)
+
+// Old orders are joined with an imported table. A replay, a rescale and a rebuild must then agree with the app, although the
+// table has gained a row that one of the orders had missed.
+func TestFirstDay(t *testing.T) {
+	slow.Extra(t)
+	c := newRecorded(t)
+	totals := topology.NewTopic("totals", serde.String, serde.String, topology.Partitions(2), topology.Compacted())
+	app := func(version int) *topology.Topology {
+		top := topology.New()
+		cities := top.From(text("cities")).ToTable("city")
+		parcels := top.From(text("orders")).LeftJoinTable(cities, func(order, city string, _ bool) string { return order + "@" + city })
+		parcels.To(text("parcels"))
+		parcels.GroupByKey().Reduce("all", func(a, b string) string { return a + " " + b }, topology.Version(version)).To(totals)
+		return top
+	}
+	check := func(when string, want map[string]string) {
+		t.Helper()
+		got := map[string]string{}
+		for r, err := range stream.Read(t.Context(), stream.Config{Bootstrap: []string{c.addr}}, totals, stream.UntilEnd()) {
+			c.must(err)
+			got[r.Key] = r.Value
+		}
+		if !maps.Equal(got, want) {
+			t.Errorf("%s, the totals are %q, want %q", when, got, want)
+		}
+	}
+
+	c.deploy(app(1))
+	c.write("cities", true, "100 ann Oslo", "300 ann Rome", "500 ann Bern", "500 bob Kyiv", "500 cat Riga", "500 dan Linz")
+	c.deploy(app(1))
+	c.write("orders", true, "10 ann a", "20 eve b", "30 bob c", "400 ann d")
+	c.deploy(app(1))
+	c.write("cities", true, "600 eve Nice")
+	c.write("orders", true, "410 eve e")
+	c.deploy(app(1))
+	want := map[string]string{"ann": "a@Oslo d@Rome", "bob": "c@Kyiv", "eve": "b@ e@Nice"}
+	check("on the first day", want)
+	c.diff(app(1), "..", nil, "parcels stream 5 0 0 0 0")
+	c.diff(app(1), ".."+second(50)+" --replay-topics parcels", nil, "parcels stream 3 0 0 0 0")
+	c.deploy(app(2))
+	check("after a rebuild", want)
+
+	_, _, err := c.run(t.Context(), app(2), "--until-end", "--rescale", "4")
+	c.must(err)
+	orders, err := stream.NewWriter(stream.Config{Bootstrap: []string{c.addr}}, text("orders"))
+	c.must(err)
+	defer orders.Close()
+	at, err := time.Parse(time.RFC3339, second(420))
+	c.must(err)
+	for _, key := range []string{"bob", "cat", "dan"} {
+		c.must(orders.WriteRecords(t.Context(), &topology.Record[string, string]{Key: key, Value: "f", Time: at}))
+	}
+	c.deploy(app(2))
+	maps.Copy(want, map[string]string{"bob": "c@Kyiv f@Kyiv", "cat": "f@Riga", "dan": "f@Linz"})
+	check("after a rescale", want)
+	c.deploy(app(3))
+	check("after a rescale and a rebuild", want)
+}

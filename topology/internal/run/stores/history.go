@@ -1,0 +1,110 @@
+package stores
+
+import (
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/topology/internal/graph"
+	"github.com/leatlog/leat/topology/internal/run"
+)
+
+// tableWithHistory answers a join's lookups for old records from the table's history, see [plan.History].
+type tableWithHistory[K, V any] struct {
+	// table is the table as all other lookups see it, and latest has its latest rows.
+	table   Lookup[K, V]
+	latest  *KeyedTable[K, V]
+	values  run.Serde[V]
+	history *run.History
+	i       *run.Instance
+	node    *graph.Node
+}
+
+// AddHistory lets stream-table joins look up the history of a table that stores its input as it is. It returns nil if none will.
+func (t *KeyedTable[K, V]) AddHistory(i *run.Instance, n *graph.Node, values run.Serde[V]) *run.History {
+	history := i.OpenHistory(n, versionWriter(t.keys, values))
+	if history != nil {
+		i.Tables[n.ID] = &tableWithHistory[K, V]{table: i.Tables[n.ID].(Lookup[K, V]), latest: t, values: values, history: history, i: i, node: n}
+	}
+	return history
+}
+
+// AddHistory is like [KeyedTable.AddHistory].
+func (v *VersionedTable[K, V]) AddHistory(i *run.Instance, n *graph.Node, values run.Serde[V]) *run.History {
+	return v.table.AddHistory(i, n, values)
+}
+
+func versionWriter[K, V any](keys run.Serde[K], values run.Serde[V]) run.VersionWriter {
+	return func(add func(key []byte, v plan.Version)) any {
+		nullKey, nullValue := run.NullCheck[K](), run.NullCheck[V]()
+		var key, value []byte
+		return run.Sink[K, V](func(r *run.Record[K, V]) error {
+			if r.NullKey || run.IsNull(nullKey, r.Key) {
+				return nil
+			}
+			version := plan.Version{Time: r.Time.UnixMilli(), Removed: !run.HasValue(r, nullValue)}
+			var err error
+			key, err = keys.Append(key[:0], r.Key)
+			if err == nil && !version.Removed {
+				value, err = values.Append(value[:0], r.Value)
+				version.Value = value
+			}
+			if err == nil { // otherwise the table can't store the row either, and will apply its error policy
+				add(key, version)
+			}
+			return nil
+		})
+	}
+}
+
+// Lookup implements [Lookup].
+func (t *tableWithHistory[K, V]) Lookup(key K, at int64) (value V, found bool, err error) {
+	time, isOld := t.history.LookupTime()
+	if !isOld {
+		return t.table.Lookup(key, at)
+	}
+	t.latest.Cache.beforeLookup()
+	e, err := t.latest.Entry(key)
+	if err != nil {
+		return value, false, err
+	}
+	current, isPresent := t.latest.Current(e)
+	isOfItsTime := isPresent && e.Timestamp <= time
+	t.latest.Cache.lookedUp(e)
+	if isOfItsTime {
+		return current, true, nil
+	}
+
+	version, isKnown, err := t.history.Find(t.latest.raw, time, &t.i.Stamp.Turn)
+	switch ttl := t.i.Graph.Nodes[t.node.Origin].TTL.MS; {
+	case err != nil:
+		return value, false, run.Broken(t.i, t.node.Name, err)
+	case !isKnown:
+		return t.table.Lookup(key, at)
+	case version.Removed, ttl > 0 && time-version.Time >= ttl:
+		return value, false, nil
+	}
+	value, err = t.values.Decode(version.Value)
+	return value, err == nil, run.Broken(t.i, t.node.Name, err)
+}
+
+// ForStream returns the table in which a stream-table join looks up a record that has just arrived. Call it once all operators
+// are compiled.
+func ForStream[K, V any](i *run.Instance, join *graph.Node) Lookup[K, V] {
+	table := i.Tables[join.Tables[0]].(Lookup[K, V])
+	if !i.HasHistory(join) {
+		return table
+	}
+	return &streamLookup[K, V]{table, i, join}
+}
+
+// streamLookup tells the stored tables which record a lookup is for. The tables in between, such as joins of tables, don't.
+type streamLookup[K, V any] struct {
+	table Lookup[K, V]
+	i     *run.Instance
+	join  *graph.Node
+}
+
+// Lookup implements [Lookup].
+func (l *streamLookup[K, V]) Lookup(key K, at int64) (V, bool, error) {
+	l.i.Lookup = run.StreamLookup{Join: l.join, Time: at}
+	defer func() { l.i.Lookup.Join = nil }() // an error policy may let the task continue after a panic
+	return l.table.Lookup(key, at)
+}
