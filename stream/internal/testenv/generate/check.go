@@ -177,8 +177,8 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 	addsSteps := c.added() != nil
 	out, err := schedule.Run(plans[0], in, c.Schedule, schedule.Options{
 		Chain: plans[1:], NoClock: true, Former: former, Stuck: c.Stuck, Drain: c.Drains, AtLeastOnce: c.atLeastOnce,
-		ForgetsRows: c.forgetsRows(),
-		Pace:        c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
+		ForgetsRows: c.forgetsRows(), FirstRead: c.firstRead,
+		Pace: c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
 	})
 	mayRefuse := addsSteps || errors.Is(err, schedule.ErrKeylessMoved)
 	if errors.Is(err, schedule.ErrDeployRefused) && mayRefuse {

@@ -24,7 +24,7 @@ func (n *node) joinTable(port int, r Record) {
 	if n.Op == JoinGlobal {
 		key = n.Key(r.Value)
 	}
-	if value := n.joined(r.Value, n.in[1].lookup(key, r.Time)); value != "" {
+	if value := n.joined(r.Value, n.rowOnArrival(key, r)); value != "" {
 		n.emit(r.with(r.Key, value))
 	}
 }
@@ -57,7 +57,7 @@ func (n *node) joinTableWithin() func(int, Record) {
 			return
 		}
 		release(r.Key, false)
-		switch value := n.joined(r.Value, n.in[1].lookup(r.Key, r.Time)); {
+		switch value := n.joined(r.Value, n.rowOnArrival(r.Key, r)); {
 		case port == 1:
 		case r.Key == "":
 			n.emitSide(r)

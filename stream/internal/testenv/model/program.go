@@ -119,6 +119,12 @@ type Step struct {
 	LoadFirst, MovesTime  bool
 	Ahead, Jump, Disorder int64
 
+	// FirstRead, in a From, is the time at which the app has first read the topic, which then held all its records. See history.go.
+	FirstRead int64
+
+	// history has the versions of a table that old records look up.
+	history []Record
+
 	// How holds the choices that must not affect the results.
 	How How
 }

@@ -15,7 +15,9 @@ const noTime = -1
 // The interpreter takes source records one at a time, in the order given by [Turns], and passes each through the
 // whole program. A timer set for T fires after the records at T and before any later ones. Time stops at the last
 // record.
-func Run(p Program, input []Event) [][]Record { return RunDeploys(nil, p, input).Emitted }
+func Run(p Program, input []Event) [][]Record {
+	return RunDeploys(nil, withHistories(p, input), input).Emitted
+}
 
 // Volume returns the number of records that all steps emit in a [Run]. Once that exceeds limit, Volume stops passing records
 // on, and returns some number above the limit.

@@ -1,0 +1,9 @@
+package generate
+
+import (
+	"testing"
+
+	"github.com/leatlog/leat/internal/testenv/slow"
+)
+
+func TestImportPrograms(t *testing.T) { checkSeeds(t, WithImports, slow.Rounds[uint64](3, 20)) }

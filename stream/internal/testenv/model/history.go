@@ -1,0 +1,122 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A record from before the app first read a table is old, see [Step.FirstRead]. Unless the table's current row is at least as old,
+// the record finds the row that the table's topic has for its time, or else its key's first row.
+
+// withHistories returns a copy of the program in which the tables have their histories.
+func withHistories(p Program, input []Event) Program {
+	p = slices.Clone(p)
+	for id := range p {
+		if source, ok := p.sourceOfRows(id); ok && p[source].FirstRead > 0 {
+			p[id].history = p.versionsOf(id, source, input)
+		}
+	}
+	return p
+}
+
+// sourceOfRows returns the From step that a table's rows follow from, record by record, or false if there is none.
+func (p Program) sourceOfRows(table int) (int, bool) {
+	if p[table].Op != ToTable && p[table].Op != ToVersionedTable {
+		return 0, false
+	}
+	immediate := []Op{Side, Filter, Peek, Branch, MapValues, FlatMapValues, SelectKey, Map, FlatMap, Repartition, InOrder, Route, Retime, JoinGlobal}
+	id := p[table].In[0]
+	for slices.Contains(immediate, p[id].Op) {
+		id = p[id].In[0]
+	}
+	return id, p[id].Op == From
+}
+
+// versionsOf returns the records that reach a table, by time.
+func (p Program) versionsOf(table, source int, input []Event) (versions []Record) {
+	events := slices.DeleteFunc(slices.Clone(input), func(e Event) bool { return e.Source != source })
+	slices.SortStableFunc(events, func(a, b Event) int { return cmp.Compare(a.Partition, b.Partition) })
+	m := newMachine(p)
+	m.skips = func(n *node) bool { return !p.isFedBy(table, n.id) }
+	for _, e := range input {
+		if p[e.Source].Op == Global {
+			m.nodes[e.Source].receive(0, Record{Key: e.Key, Value: e.Value, Time: e.Time})
+		}
+	}
+	reached := map[int32]int64{}
+	for _, e := range events {
+		m.nodes[table].receive = func(_ int, r Record) {
+			switch {
+			case r.Key == "":
+				return
+			case p[source].LoadFirst:
+				r.Time = 0
+			case r.Value == "" && p[table].Op == ToTable: // it removes all earlier rows of its key
+				r.Time = max(r.Time, reached[e.Partition])
+			}
+			reached[e.Partition] = max(reached[e.Partition], r.Time)
+			versions = append(versions, r)
+		}
+		m.nodes[source].receive(0, Record{Key: e.Key, Value: e.Value, Time: e.Time})
+	}
+	slices.SortStableFunc(versions, func(a, b Record) int { return cmp.Compare(a.Time, b.Time) })
+	return versions
+}
+
+// isFedBy reports whether a step is another step, or receives its records.
+func (p Program) isFedBy(id, other int) bool {
+	in := p[id].In
+	if p[id].Op == JoinTable || p[id].Op == JoinGlobal {
+		in = in[:1]
+	}
+	return id == other || slices.ContainsFunc(in, func(in int) bool { return p.isFedBy(in, other) })
+}
+
+// rowOnArrival returns the value that a stream-table join finds for a record that has just arrived, or "".
+func (n *node) rowOnArrival(key string, r Record) string {
+	return n.rowOf(n.in[1], key, r, r.Time)
+}
+
+// rowOf looks up a record's row for the join n. A table that doesn't use its history is looked up at the given time.
+func (n *node) rowOf(table *node, key string, r Record, at int64) string {
+	switch table.Op {
+	case FilterTable, MapTable, MapRows:
+		return table.computedRow(key, n.rowOf(table.in[0], key, r, at))
+	case JoinTables:
+		return table.joined(n.rowOf(table.in[0], key, r, latest), n.rowOf(table.in[1], key, r, latest))
+	}
+	if len(table.history) == 0 {
+		return table.lookup(key, at)
+	}
+	var p Program
+	for _, step := range n.nodes {
+		p = append(p, *step.Step)
+	}
+	source, _ := p.sourceOfRows(table.id)
+	time := r.Time
+	if r.created && table.Op == ToTable {
+		time = max(time, n.now)
+	}
+	if time >= p[source].FirstRead || p.isFedBy(n.In[0], source) {
+		return table.lookup(key, at)
+	}
+	if current := table.row(key); current.Value != "" && current.Time <= time {
+		return current.Value
+	}
+	return table.versionAt(key, time)
+}
+
+// versionAt returns the value that a key had at a time, or else its first value.
+func (n *node) versionAt(key string, time int64) string {
+	var found *Record
+	for i, v := range n.history {
+		isFirstRow := found == nil && v.Value != ""
+		if v.Key == key && (v.Time <= time || isFirstRow) {
+			found = &n.history[i]
+		}
+	}
+	if found == nil || (n.TTL > 0 && time-found.Time >= n.TTL) {
+		return ""
+	}
+	return found.Value
+}
