@@ -23,8 +23,6 @@ import (
 const (
 	// checkTimeout is the deadline for all the requests in one check.
 	checkTimeout = 30 * time.Second
-	// idleCheckInterval is how often an idle app checks its default expectations.
-	idleCheckInterval = time.Minute
 	// fewestSampled and mostSampled bound how many of a topic's active partitions are sampled.
 	fewestSampled, mostSampled = 4, 16
 	// sampleBytes limits how much JSON one sample reads.
@@ -55,7 +53,7 @@ func (a *App) watchRecords(ctx context.Context, p *process) {
 			}
 			continue
 		}
-		if age := time.Since(judgedAt); age >= idleCheckInterval || (age >= interval && c.mayHaveNews()) {
+		if time.Since(judgedAt) >= interval {
 			c.checkExpectations(ctx)
 			judgedAt = time.Now()
 		}
@@ -95,8 +93,6 @@ type recordCheck struct {
 	process *process
 	judge   *expect.Judge
 	unmet   map[string][]string
-	// judged holds the offsets that the app had processed when unmet was determined.
-	judged  []int64
 	samples map[string]*topicSample
 }
 
@@ -111,26 +107,10 @@ type topicSample struct {
 
 func (a *App) newRecordCheck(p *process) *recordCheck {
 	c := &recordCheck{app: a, process: p, judge: expect.NewJudge(a.plan, a.cfg.AppID), samples: map[string]*topicSample{}}
-	c.judge.WaiveDefaults(func(operator string) bool {
-		return a.monitor.IsSilenced(report.Problem{Kind: status.LateRecords, Subject: operator})
-	})
 	for topic, object := range a.plan.Decoded {
 		c.samples[topic] = &topicSample{fields: expect.NewFields(object), ends: map[int]int64{}}
 	}
 	return c
-}
-
-// mayHaveNews reports whether another check of the expectations is worth its requests.
-func (c *recordCheck) mayHaveNews() bool {
-	return !c.judge.HasOnlyDefaults() || !slices.Equal(c.judged, c.processed())
-}
-
-// processed returns the offsets that the app has reached in all topics on which the expectations depend.
-func (c *recordCheck) processed() (offsets []int64) {
-	for _, topic := range c.judge.Topics() {
-		offsets = append(offsets, c.app.monitor.Processed(topic)...)
-	}
-	return offsets
 }
 
 func (c *recordCheck) checkExpectations(ctx context.Context) {
@@ -140,14 +120,12 @@ func (c *recordCheck) checkExpectations(ctx context.Context) {
 	}
 	limited, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	processed := c.processed()
 	s, err := c.process.Poller.Try(limited, plantopic.Query{Ends: topics, SkipOffline: true})
 	if err != nil {
 		c.logFailure(ctx, err)
 		return
 	}
 	c.unmet = c.judge.Observe(s)
-	c.judged = processed
 }
 
 // checkFields samples the records just before the offsets in ends, preferring the busiest partitions. It makes no

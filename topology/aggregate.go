@@ -294,6 +294,7 @@ func (g *windowedFlow) aggregation(name string, a traits, aggregates run.Format,
 	n.Mergeable = n.Mergeable && w.kind == timeWindows // sessions and sliding windows need each record to find their bounds
 	n.Behind = timing.Behind
 	n.Expires = true
+	n.AllowsLate = g.isLateRead
 	n.Past = prop.InWindows
 	n.Time = prop.Watermark
 	n.Windows = w.plan(o.onClose)

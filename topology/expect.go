@@ -51,8 +51,8 @@ func MatchedAtLeast(share float64) Expectation {
 // 1. Use it after a windowed aggregation, a stream-stream join or a versioned table. Records count as late even
 // if you handle them with [WindowedGroup.Late].
 //
-// A windowed aggregation or stream-stream join that drops its late records expects LateAtMost(0.25) by default. Your own
-// LateAtMost replaces that default, and LateAtMost(1) turns the check off.
+// Without it, the first late record that an operator drops raises the warning late-records. LateAtMost replaces that
+// warning, and LateAtMost(1) allows any number of late records.
 func LateAtMost(share float64) Expectation {
 	return Expectation{measure: plan.LateAtMost, share: share}
 }
@@ -116,6 +116,9 @@ func (t *Topology) expect(place expected, expectations []Expectation) {
 			continue
 		}
 		t.expected = append(t.expected, e)
+		if e.measure == plan.LateAtMost {
+			t.graph.Nodes[e.node].AllowsLate = true
+		}
 	}
 }
 
@@ -199,47 +202,23 @@ func (t *Topology) expectationsOf(g *graph.Graph) [][]plan.Expectation {
 	if g.WithoutEffects {
 		return planned
 	}
-	// A node needs no default if the program limits its late records, or reads them. A group's aggregations have the same
-	// windows, so one Late stream covers them all.
-	handlesLate := map[int]bool{}
-	for _, group := range t.lateReaders {
-		for _, id := range group.aggregations {
-			handlesLate[id] = true
-		}
-	}
 	isPlanned := map[plan.Expectation]bool{}
 	for _, e := range t.expected {
 		n := g.Nodes[e.node]
 		if n.MergedInto != graph.None {
 			n = g.Nodes[n.MergedInto]
 		}
-		if e.measure == plan.LateAtMost {
-			handlesLate[n.ID] = true
-		}
 		if p := e.planned(n); !e.allowsAll() && !isPlanned[p] {
 			isPlanned[p] = true
 			planned[n.SubTopology] = append(planned[n.SubTopology], p)
 		}
 	}
-	for sub, part := range g.SubTopologies {
-		for _, n := range g.At(part.Nodes) {
-			if n.Past == prop.InWindows && n.Expires && !handlesLate[n.ID] {
-				e := expected{Expectation: LateAtMost(defaultLateShare)}.planned(n)
-				e.IsDefault = true
-				planned[sub] = append(planned[sub], e)
-			}
-		}
-	}
 	return planned
 }
 
-// defaultLateShare is far more than stragglers account for. It is still low enough that losing half of the input is beyond
-// chance in the smallest sample that is judged.
-const defaultLateShare = 0.25
-
 func (t *Topology) checkExpectations(g *graph.Graph) (problems []pass.Problem) {
 	for _, planned := range t.expectationsOf(g) {
-		shares := slices.DeleteFunc(planned, func(e plan.Expectation) bool { return !e.IsShare() || e.IsDefault })
+		shares := slices.DeleteFunc(planned, func(e plan.Expectation) bool { return !e.IsShare() })
 		if len(shares) > plan.MostShares {
 			problems = append(problems, pass.Problem{Operator: shares[plan.MostShares].Operator,
 				Message: fmt.Sprintf("its sub-topology has %d share-based expectations, but a task can measure only %d: remove some", len(shares), plan.MostShares)})

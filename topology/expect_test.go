@@ -52,51 +52,37 @@ func TestExpectationsAreInvisibleToDescriptionsAndRebuilds(t *testing.T) {
 	}
 }
 
-func TestWindowsLimitLateRecordsByDefault(t *testing.T) {
-	type stream = topology.Stream[string, string]
-	const byDefault = "LateAtMost(0.25).Over(5m0s) by default"
+func TestWhichWindowsAllowLateRecords(t *testing.T) {
 	minutes := topology.Tumbling(time.Minute)
-	count := func(w topology.Windows, expected ...topology.Expectation) func(*stream) {
-		return func(s *stream) { s.GroupByKey().Window(w).Count("counts").Expect(expected...) }
+	top := topology.New()
+	grouped := top.From(topology.NewTopic("in", serde.String, serde.String)).GroupByKey()
+	grouped.Window(minutes).Count("plain").Expect(topology.RecordsEvery(time.Hour))
+	grouped.Window(minutes).Count("limited").Expect(topology.LateAtMost(0.01)).RepeatIn("repeated", topology.Tumbling(time.Hour))
+	grouped.Window(minutes).Count("unlimited").Expect(topology.LateAtMost(1))
+	windows := grouped.Window(minutes)
+	windows.Count("first")
+	windows.Count("before")
+	windows.Late().To(topology.NewTopic("late", serde.String, serde.String))
+	windows.Count("after")
+	built, err := top.Build()
+	if err != nil {
+		t.Fatal(err)
 	}
-	for name, c := range map[string]struct {
-		build func(*stream)
-		want  string
-	}{
-		"tumbling": {count(minutes), byDefault},
-		"sessions": {count(topology.Session(time.Minute)), byDefault},
-		"sliding":  {count(topology.Sliding(time.Minute)), byDefault},
-		"tighter":  {count(minutes, topology.LateAtMost(0.01)), "LateAtMost(0.01).Over(5m0s)"},
-		"looser":   {count(minutes, topology.LateAtMost(0.9).Over(time.Hour)), "LateAtMost(0.9).Over(1h0m0s)"},
-		"off":      {count(minutes, topology.LateAtMost(1)), ""},
-		"join": {func(s *stream) {
-			s.Join("pairs", s.MapValues(strings.ToUpper), topology.Within(time.Minute), func(a, _ string) string { return a }).Expect()
-		}, byDefault},
-		"repeated": {func(s *stream) {
-			s.GroupByKey().Window(minutes).Count("counts").RepeatIn("hours", topology.Tumbling(time.Hour))
-		}, byDefault + ", " + byDefault},
-		"late records are read": {func(s *stream) {
-			windows := s.GroupByKey().Window(minutes)
-			windows.Count("counts")
-			windows.Count("before")
-			windows.Late().To(topology.NewTopic("late", serde.String, serde.String))
-			windows.Count("after")
-		}, ""},
-	} {
-		top := topology.New()
-		c.build(top.From(topology.NewTopic("in", serde.String, serde.String)))
-		built, err := top.Build()
-		if err != nil {
-			t.Fatal(err)
-		}
-		var texts []string
-		for _, sub := range plan.Open(built).SubTopologies {
-			for _, e := range sub.Expectations {
-				texts = append(texts, e.String())
+	var allowing, measured []string
+	for _, sub := range plan.Open(built).SubTopologies {
+		for _, o := range sub.Operators {
+			if o.AllowsLate {
+				allowing = append(allowing, o.Name)
 			}
 		}
-		if got := strings.Join(texts, ", "); got != c.want {
-			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		for _, e := range sub.Expectations {
+			measured = append(measured, e.Operator)
 		}
+	}
+	if got, want := strings.Join(allowing, " "), "limited unlimited first before after"; got != want {
+		t.Errorf("late records are allowed in %q, want %q", got, want)
+	}
+	if got, want := strings.Join(measured, " "), "plain limited"; got != want {
+		t.Errorf("%q are measured, want %q", got, want)
 	}
 }

@@ -88,6 +88,8 @@ type windowedFlow struct {
 	windows Windows
 	// aggregations lists the nodes that aggregate the group.
 	aggregations []int
+	// isLateRead is set once the program reads the late records. All aggregations have the same windows, so that covers them all.
+	isLateRead bool
 }
 
 // Window divides each key's records into event-time windows:
@@ -116,6 +118,9 @@ func (g *WindowedGroup[K, V]) Late[_ onUse]() *Stream[K, V] {
 		g.out.t.mistake(g.out.name(), "Late is called before the group is aggregated: call Count, Reduce or Aggregate first")
 		return &Stream[K, V]{g.out}
 	}
-	g.out.t.lateReaders = append(g.out.t.lateReaders, &g.windowedFlow)
+	g.isLateRead = true
+	for _, n := range g.out.t.graph.At(g.aggregations) {
+		n.AllowsLate = true
+	}
 	return &Stream[K, V]{sideOutput[K, V](g.out, g.aggregations[0], "late", prop.LateOutput)}
 }

@@ -125,9 +125,7 @@ type Topology struct {
 	entities     []entityinfo.Entity
 	dropped      []droppedStore
 	expected     []expected
-	// lateReaders lists the groups whose late records the program reads.
-	lateReaders []*windowedFlow
-	decoded     map[string]*shape.Object // by topic
+	decoded      map[string]*shape.Object // by topic
 	// topicTypes describes the records in the topic that the compiler may insert after a node. See [encodable].
 	topicTypes map[int][]plan.StoredType
 	// windows holds the window definition of each node that creates windowed keys.

@@ -31,8 +31,6 @@ type Expectation struct {
 	Period time.Duration
 	// AtInput makes RecordsEvery count the operator's input instead of its results.
 	AtInput bool
-	// IsDefault is set for the limit on late records that a window has if the user declares none.
-	IsDefault bool
 }
 
 // MostShares limits the number of share-based expectations that a task measures, because each adds up to about 180 bytes
@@ -47,9 +45,6 @@ func (e Expectation) String() string {
 	}
 	if e.Message != "" {
 		text += " for " + e.Message
-	}
-	if e.IsDefault {
-		text += " by default"
 	}
 	return text
 }

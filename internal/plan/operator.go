@@ -53,6 +53,8 @@ type Traits struct {
 	SkipsUpdates bool
 	// Mergeable is set for an aggregation whose partial aggregates can be merged in any order.
 	Mergeable bool
+	// AllowsLate is set if the program expects late records here: it reads them, or has declared a limit for them.
+	AllowsLate bool
 	// Rules describes a metrics rollup's rules, so that a deploy can compare them.
 	Rules []rollupinfo.Rule
 	// Converter is set for the merger of a metrics rollup. It converts the state that a release before 0.1 has stored.

@@ -114,7 +114,7 @@ func (c taskContext) WallTime() int64 { return c.t.cfg.WallTime() }
 
 // Dropped implements plan.Context.
 func (c taskContext) Dropped(operator string, reason plan.DropReason, err error) {
-	c.t.tallyDrop(operator, reason, err)
+	c.t.tallyDrop(operator, reason)
 	c.t.cfg.Dropped(operator, reason, err)
 }
 

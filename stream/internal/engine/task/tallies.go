@@ -1,10 +1,6 @@
 package task
 
 import (
-	"errors"
-	"fmt"
-	"slices"
-
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
@@ -25,16 +21,7 @@ type tally struct {
 // unreported.
 func (t *Task) startTallies() {
 	t.tallies = nil
-	shares := 0
 	for _, e := range t.cfg.Sub.Expectations {
-		if e.IsShare() {
-			shares++
-		}
-		if e.IsDefault && shares > plan.MostShares { // the defaults are listed last
-			t.warn(e.Operator, fmt.Errorf("a task measures at most %d shares, so this operator's default limit on late records isn't checked: "+
-				"declare LateAtMost(1) on operators that don't need the check", plan.MostShares))
-			continue
-		}
 		saved, found := t.committed.Tallies.For(e)
 		if !found {
 			saved = checkpoint.NewTally(e, t.cfg.WallTime())
@@ -44,13 +31,10 @@ func (t *Task) startTallies() {
 	}
 }
 
-// tallyDrop counts a dropped record. Default expectations are about lost records, so they ignore one that was still processed.
-func (t *Task) tallyDrop(operator string, reason plan.DropReason, cause error) {
-	_, wasProcessed := errors.AsType[plan.MissedError](cause)
+// tallyDrop counts a dropped record.
+func (t *Task) tallyDrop(operator string, reason plan.DropReason) {
 	for i := range t.tallies {
-		c := &t.tallies[i]
-		isIgnored := wasProcessed && c.expectation.IsDefault
-		if c.expectation.Operator == operator && !isIgnored {
+		if c := &t.tallies[i]; c.expectation.Operator == operator {
 			c.dropped = c.dropped.Plus(c.expectation.CountOfDrop(reason))
 		}
 	}
@@ -64,20 +48,6 @@ func (t *Task) flushTallies() {
 		c.reported = total
 		c.dropped = plan.Count{}
 	}
-}
-
-// DropDefaultTallies stops counting for the expectations that the user hasn't declared, and removes them from a checkpoint
-// that is too large. A check that nobody asked for must not stop the task.
-func (t *Task) DropDefaultTallies(from *checkpoint.Checkpoint) {
-	isDefault := func(c tally) bool { return c.expectation.IsDefault }
-	for _, c := range t.tallies {
-		if isDefault(c) {
-			t.warn(c.expectation.Operator, errors.New("the task's checkpoint has no room to count late records, so their default limit isn't checked: "+
-				"move some of the task's operators to another app"))
-		}
-	}
-	t.tallies = slices.DeleteFunc(t.tallies, isDefault)
-	from.Task.Tallies = t.saveTallies()
 }
 
 func (t *Task) saveTallies() (saved checkpoint.Tallies) {

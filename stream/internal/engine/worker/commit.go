@@ -196,10 +196,6 @@ func (w *Worker) offsetsOf(tasks []*Task, end endFunc) (map[client.Partition]che
 				o.Checkpoint.Provenance = w.cfg.Provenance(p, o.Offset)
 			}
 			metadata, err := o.Checkpoint.Encode()
-			if errors.Is(err, checkpoint.ErrTooLarge) {
-				t.Operators.DropDefaultTallies(&o.Checkpoint)
-				metadata, err = o.Checkpoint.Encode()
-			}
 			if err != nil {
 				return nil, nil, t.blame(fmt.Errorf("task %s: %w", t.ID, err))
 			}

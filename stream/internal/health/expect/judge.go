@@ -48,16 +48,6 @@ func NewJudge(p *plan.Physical, app string) *Judge {
 	return j
 }
 
-// WaiveDefaults stops checking the default expectations of the operators for which waived returns true.
-func (j *Judge) WaiveDefaults(waived func(operator string) bool) {
-	j.checks = slices.DeleteFunc(j.checks, func(c *check) bool { return c.IsDefault && waived(c.Operator) })
-}
-
-// HasOnlyDefaults reports whether the user has declared no expectations. The verdict then changes only if records are processed.
-func (j *Judge) HasOnlyDefaults() bool {
-	return !slices.ContainsFunc(j.checks, func(c *check) bool { return !c.IsDefault })
-}
-
 // reaches reports whether the records of one operator can flow to another.
 func reaches(sub *plan.SubTopology, from, to string) bool {
 	reached := map[string]bool{from: true}

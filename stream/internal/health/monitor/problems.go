@@ -26,9 +26,6 @@ import (
 const (
 	// lossLasts is how long a problem with dropped, lost or out-of-order records stays listed after the last such record.
 	lossLasts = time.Hour
-	// fewestOutOfOrder is the minimum number of out-of-order records to report as a problem. Smaller numbers are only
-	// logged and counted, because one slow produce request can cause a few, and the records are processed anyway.
-	fewestOutOfOrder = 10
 	// fewestSourceFailures is how many times in a row a source must fail before it is reported. That takes about three
 	// seconds.
 	fewestSourceFailures = 6
@@ -194,7 +191,7 @@ func (in *incidents) problems(now time.Time) (problems []status.Problem) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for key, i := range in.of {
-		if now.Sub(i.last) < lossLasts && (key.kind != status.OutOfOrder || i.all.records >= fewestOutOfOrder) {
+		if now.Sub(i.last) < lossLasts {
 			problems = append(problems, status.Problem{
 				Kind: key.kind, Subject: key.subject, Count: i.all.records, Detail: i.all.blamed + i.all.example, MissingGraceMS: i.all.missing.Milliseconds(),
 			})
@@ -366,7 +363,7 @@ func (m *Monitor) isReported(p status.Problem) bool {
 // problems returns all of the process's problems. The other fields of h must already be filled in.
 func (m *Monitor) problems(now time.Time, h *report.Health) []status.Problem {
 	recent := slices.DeleteFunc(m.incidents.problems(now), func(p status.Problem) bool {
-		return p.Kind == status.LateRecords && m.readsLate(p.Subject)
+		return p.Kind == status.LateRecords && m.allowsLate(p.Subject)
 	})
 	m.mu.RLock()
 	reported := slices.Concat(slices.Collect(maps.Values(m.reported))...)
@@ -396,6 +393,13 @@ func (m *Monitor) problems(now time.Time, h *report.Health) []status.Problem {
 // IsSilenced reports whether Config.ExpectedProblems lists a problem.
 func (m *Monitor) IsSilenced(p status.Problem) bool {
 	return slices.Contains(m.cfg.ExpectedProblems, p.Kind) || slices.Contains(m.cfg.ExpectedProblems, p.Kind+":"+p.Subject)
+}
+
+// allowsLate reports whether the program expects an operator's late records, so that they are no problem in themselves.
+func (m *Monitor) allowsLate(operator string) bool {
+	return slices.ContainsFunc(m.cfg.Plan.SubTopologies, func(s plan.SubTopology) bool {
+		return slices.ContainsFunc(s.Operators, func(o plan.Operator) bool { return o.Name == operator && o.AllowsLate })
+	})
 }
 
 // readsLate reports whether the topology reads the late records of an operator, so that they are not lost.

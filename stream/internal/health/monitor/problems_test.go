@@ -22,7 +22,10 @@ import (
 // newMonitor returns a monitor and its log. The topology reads the late records of the operator "handled".
 func newMonitor(t *testing.T, add func(*report.Health)) (*Monitor, *strings.Builder) {
 	log := &strings.Builder{}
-	p := &plan.Physical{SubTopologies: []plan.SubTopology{{Operators: []plan.Operator{{Properties: prop.Properties{Role: prop.LateOutput}, Inputs: []string{"handled"}}}}}}
+	p := &plan.Physical{SubTopologies: []plan.SubTopology{{Operators: []plan.Operator{
+		{Name: "handled", Traits: plan.Traits{AllowsLate: true}},
+		{Properties: prop.Properties{Role: prop.LateOutput}, Inputs: []string{"handled"}},
+	}}}}
 	m, err := New(Config{App: "app", Log: zerolog.New(log), Plan: p, AddHealth: add})
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +57,7 @@ func TestLateRecordsAreSummedUp(t *testing.T) {
 	m.Dropped("minutes", plan.DropLate, late(3, 5*time.Second))
 	m.Dropped("minutes", plan.DropLate, late(2, 2*time.Second))
 	expect(59)
-	expect(60, `"level":"info"`, `"records":2`, `"partitions":[2,3]`, `"missing_grace":"5s"`, "source partition 3")
+	expect(60, `"level":"warn"`, `"records":2`, `"partitions":[2,3]`, `"missing_grace":"5s"`, "source partition 3")
 	expect(200)
 	m.OutOfOrder("prices")
 	expect(201, `"topic":"prices"`, `"records":1`)
@@ -81,9 +84,7 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 	m.Dropped("minutes", plan.DropLate, late(0, time.Second))
 	m.Dropped("minutes", plan.DropLate, late(0, time.Second))
 	m.Unreadable("in", 10, 12, errors.New("damaged"))
-	for range fewestOutOfOrder {
-		m.OutOfOrder("prices")
-	}
+	m.OutOfOrder("prices")
 	m.SetProblems("dead letters in failed", status.Problem{Kind: status.DeadLetters, Subject: "failed", Count: 20_000})
 	var titles, listed, exported []string
 	for _, p := range m.Health().Problems {
@@ -93,8 +94,8 @@ func TestHealthAndMetricsHaveTheSameProblems(t *testing.T) {
 		"Topic gone was deleted", "Operator db has paused 2 partitions after too many failures in a row",
 		"The app is running out of disk space", "The app could not read 3 offsets of topic in",
 		"Topic failed has 20,000 waiting dead letters", "Operator parse has skipped 1 record after errors",
-		"Operator parse has dropped 1 record without a key", "The program has paused 3 tasks",
-		"Operator minutes has dropped 2 late records", "Topic prices has delivered 10 records out of order",
+		"Operator parse has dropped 1 record without a key", "Operator minutes has dropped 2 late records",
+		"Topic prices has delivered 1 record out of order", "The program has paused 3 tasks",
 	}
 	if !slices.Equal(titles, want) {
 		t.Errorf("got\n%s", strings.Join(titles, "\n"))
@@ -131,18 +132,22 @@ func TestDroppedRecordsAreAProblemForAnHour(t *testing.T) {
 	}
 }
 
-func TestAFewRecordsOutOfOrderAreOnlyLogged(t *testing.T) {
-	m, log := newMonitor(t, nil)
-	for range fewestOutOfOrder - 1 {
-		m.OutOfOrder("orders")
-	}
-	m.logSummaries(time.Now(), false)
-	if len(m.Health().Problems) > 0 || !strings.Contains(log.String(), "records arrived after newer records") {
-		t.Errorf("the problems are %+v, and the log is %s", m.Health().Problems, log)
-	}
-	m.OutOfOrder("orders")
-	if got := m.Health().Problems; len(got) != 1 || got[0].Count != fewestOutOfOrder {
-		t.Errorf("after one more: %+v", got)
+// A result that has missed a record can't be taken back, so one such record must alert.
+func TestTheFirstRecordThatIsTooLateIsAWarning(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind   string
+		happen func(*Monitor)
+	}{
+		"after the grace":         {status.LateRecords, func(m *Monitor) { m.Dropped("minutes", plan.DropLate, late(0, time.Second)) }},
+		"after a final result":    {status.LateRecords, func(m *Monitor) { m.Dropped("minutes", plan.DropClosed, plan.MissedError{}) }},
+		"after a timer or lookup": {status.OutOfOrder, func(m *Monitor) { m.OutOfOrder("prices") }},
+		"after a version's turn":  {status.Disorder, func(m *Monitor) { m.Warn("prices", &plan.DisorderError{Kind: plan.AfterLookup}) }},
+	} {
+		m, _ := newMonitor(t, nil)
+		c.happen(m)
+		if got := m.Health().Problems; len(got) != 1 || got[0].Kind != c.kind || got[0].Severity != status.Warning || got[0].Count != 1 {
+			t.Errorf("%s: the problems are %+v", name, got)
+		}
 	}
 }
 

@@ -159,6 +159,16 @@ var (
 		"Fix the cause of the error. Use `DeadLetter` to keep such records. If they are meant to be dropped, add the problem to `Config.ExpectedProblems`.")
 	RecordsLackKey = define("records-without-key", Warning, "Operator {subject} has dropped {count} without a key", "record",
 		"Set a key in the producer, or use `GroupBy`.")
+	LateRecords = define("late-records", Warning, "Operator {subject} has dropped {count}", "late record",
+		"Increase `Grace`, or handle the records with `Late`. If their partition had been idle, increase `IdleTimeout`. For a versioned table, keep a longer history. "+
+			"If the records are far behind, check the producers' clocks. If a record from the future made them late, reject such records with `MaxAhead`. "+
+			"If some late records are normal, declare a `LateAtMost` expectation.")
+	OutOfOrder = define("out-of-order", Warning, "Topic {subject} has delivered {count} out of order", "record",
+		"The records were processed, but a lookup or a timer may have missed them, so a replay may give different results. "+
+			"If their producer is slow, increase `Config.OrderDelay`. If another app writes the topic, check whether one of its processes was stuck. "+
+			"If the order doesn't matter to you, add the problem to `Config.ExpectedProblems`.")
+	Disorder = define("disorder", Warning, "Operator {subject} has received {count} out of timestamp order", "record",
+		"Add `Disorder` to the source, or increase its bound. If several apps write to the topic, give each app its own topic.")
 	LateSamples = define("late-samples", Warning, "Rollup {subject} has received {count}", "late sample",
 		"If a sender pauses, increase `grace`. If it was already behind when it paused, increase `silence`. If it is far behind, increase `max_delay`.")
 	CollidingSamples = define("colliding-samples", Warning, "Rollup {subject} has dropped {count} that conflicted with others in the same series", "sample",
@@ -179,14 +189,6 @@ var (
 	HiddenUpstream = define("hidden-upstream", Hint, "The app isn't allowed to see whether the app that writes topic {subject} is behind", "",
 		"While that app is stopped, joins, windows and timers here run without its records. The detail names the missing permissions. "+
 			"Grant them with `leat topology acls --upstream APP`. The app needs no restart.")
-	LateRecords = define("late-records", Hint, "Operator {subject} has dropped {count}", "late record",
-		"Increase `Grace`, or handle the records with `Late`. If their partition had been idle, increase `IdleTimeout`. For a versioned table, keep a longer history. "+
-			"If the records are far behind, check the producers' clocks. If a record from the future made them late, reject such records with `MaxAhead`.")
-	OutOfOrder = define("out-of-order", Hint, "Topic {subject} has delivered {count} out of order", "record",
-		"The records were processed, but a replay may give different results. If their producer is slow, increase `Config.OrderDelay`. "+
-			"If a table is newer than its stream, use `LoadFirst`. If another app writes the topic, check whether one of its processes was stuck.")
-	Disorder = define("disorder", Hint, "Operator {subject} has received {count} out of timestamp order", "record",
-		"Add `Disorder` to the source, or increase its bound. If several apps write to the topic, give each app its own topic.")
 	UnmatchedRecords = define("unmatched-records", Hint, "Operator {subject} has dropped {count} without a matching row", "record",
 		"Let the join wait longer, or handle its stream of unmatched records.")
 	EarlyLookups = define("early-lookups", Hint, "Join {subject} has processed {count} before the first row of its table", "record",

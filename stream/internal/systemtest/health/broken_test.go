@@ -189,17 +189,17 @@ var brokenApps = []struct {
 		r.write("rows", 30, always(`{"buyer":{"id":"7","city":"Ulm"}}`))
 		r.write("rows", 1000, always(`{"buyer":{"id":"7","town":"Ulm"}}`))
 	}},
-	{"most of a short backlog is late", "unmet-expectation counts", "by default, but 14 of the last 21 records were late", 20 * second, func(r *rig) {
-		r.count(topology.Tumbling(minute).Grace(0))
-		r.write("in", 21, twoInThreeAreLate)
+	{"one record is late", "late-records counts", "more grace would have kept it", 20 * second, func(r *rig) {
+		r.count(topology.Tumbling(minute))
+		r.write("in", 3, thirdIsLate)
 	}},
-	{"most of a few records are late for their sessions", "unmet-expectation counts", "records were late", 8 * minute, func(r *rig) {
-		r.count(topology.Session(minute).Grace(0))
-		r.feed("in", 1, 20*second, twoInThreeAreLate)
+	{"one record is late for its session", "late-records counts", "more grace would have kept it", 20 * second, func(r *rig) {
+		r.count(topology.Session(minute))
+		r.write("in", 3, thirdIsLate)
 	}},
-	{"most records are late for a join", "unmet-expectation pairs", "200 of the last 300 records were late", 20 * second, func(r *rig) {
-		r.From(in).Join("pairs", r.From(rows), topology.Within(minute).Grace(0), first).To(out)
-		r.write("in", 300, twoInThreeAreLate)
+	{"one record is late for a join", "late-records pairs", "more grace would have kept it", 20 * second, func(r *rig) {
+		r.From(in).Join("pairs", r.From(rows), topology.Within(minute), first).To(out)
+		r.write("in", 3, thirdIsLate)
 	}},
 	{"too many records are late", "unmet-expectation counts", "50 of the last 500 records were late (10%)", 30 * second, func(r *rig) {
 		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute).Grace(0)).Count("counts").Expect(topology.LateAtMost(0.01))

@@ -2,7 +2,6 @@ package health_test
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -210,6 +209,15 @@ func oneInTenIsLate(i int) plan.Record {
 	return next
 }
 
+// thirdIsLate makes records for one key, of which the third is an hour old.
+func thirdIsLate(i int) plan.Record {
+	next := plain(0)
+	if i == 2 {
+		next.Timestamp -= time.Hour.Milliseconds()
+	}
+	return next
+}
+
 // twoInThreeAreLate makes records for one key, of which two thirds are an hour old.
 func twoInThreeAreLate(i int) plan.Record {
 	next := plain(0)
@@ -226,11 +234,7 @@ func TestFindingsThatDoNotAlert(t *testing.T) {
 		hint    string
 		prepare func(*rig)
 	}{
-		"a handful of late records": {"late-records", func(r *rig) {
-			r.count(minutes)
-			r.write("in", 9, twoInThreeAreLate)
-		}},
-		"a higher limit": {"late-records", func(r *rig) {
+		"a declared limit": {"", func(r *rig) {
 			r.From(in).GroupByKey().Window(minutes).Count("counts").Expect(topology.LateAtMost(0.8))
 			r.write("in", 300, twoInThreeAreLate)
 		}},
@@ -259,20 +263,4 @@ func TestFindingsThatDoNotAlert(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestDefaultExpectationsMakeRoomInAFullCheckpoint(t *testing.T) {
-	slow.Test(t)
-	inVirtualTime(t, func(r *rig) {
-		log := &lineCounter{text: "no room to count late records"}
-		r.cfg.Logger = zerolog.New(log)
-		groups := r.From(in).GroupByKey()
-		for i := range 135 {
-			groups.Window(topology.Tumbling(minute).Grace(0)).Count(fmt.Sprint("counts-", i))
-		}
-		r.feed("in", 1, minute, func(int) plan.Record { return plain(0) })
-		r.start()
-		r.within("the warning", 20*minute, func() bool { return log.lines.Load() > 0 })
-		r.always("the app has no problem", 20*second, func() bool { return len(r.problems()) == 0 })
-	})
 }
