@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/wake"
 	"github.com/leatlog/leat/stream/internal/connect/sources"
-	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
@@ -235,7 +234,7 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()
 	defer start(p.whenSettled(func(ctx context.Context) {
-		p.meter.Run(ctx, progress.Limits{Order: a.cfg.OrderDelay, Idle: a.cfg.IdleTimeout, Failover: a.cfg.FailoverTimeout}, p.wakeWorkers)
+		p.meter.Run(ctx, a.limits(), p.wakeWorkers)
 	}))()
 	defer start(p.whenSettled(func(ctx context.Context) {
 		p.Watcher.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign, p.isAdmitted)

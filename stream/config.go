@@ -149,7 +149,8 @@ type Config struct {
 	SessionTimeout time.Duration
 	// OrderDelay is how long a join or other ordered operator waits on a fully read input, in case an earlier record is
 	// still on its way. It should cover the difference in latency between your producers. It needn't cover a broker's failure,
-	// see FailoverTimeout. Default: 100 ms.
+	// see FailoverTimeout. A table lookup that finds no row waits longer: five seconds, or IdleTimeout if that is shorter.
+	// Default: 100 ms.
 	OrderDelay time.Duration
 	// IdleTimeout is how long a fully read partition can stay silent before it counts as idle. An idle partition doesn't
 	// hold back watermarks, so final results don't wait for it. Windows that emit updates and inner stream joins still

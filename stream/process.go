@@ -248,7 +248,7 @@ func (a *App) handoverConfig(p *process) handover.Config {
 		AreWarm: p.standbys.AreWarm, CheckpointStandbys: p.standbys.Checkpoint,
 		Finish:           func(ctx context.Context) error { return a.finishOperation(ctx, p.Client) },
 		IsRebuildFailing: a.isRebuildFailing, SetTargets: p.setTargets, OrderDelay: a.cfg.OrderDelay, CommitInterval: a.cfg.CommitInterval,
-		DrainTimeout: a.cfg.tuning().StopTimeout / 2, DrainPatience: a.cfg.tuning().DrainPatience, SessionTimeout: a.cfg.SessionTimeout,
+		DrainTimeout: a.cfg.tuning().StopTimeout / 2, DrainPatience: a.drainPatience(), SessionTimeout: a.cfg.SessionTimeout,
 		Patience: a.handoverPatience(), Rescale: p.rescale,
 	}
 	if a.entrance != nil { // the process serves HTTP requests

@@ -68,7 +68,7 @@ func (d *stopDrain) run(ctx context.Context) error {
 	}
 	ctx, giveUp := context.WithTimeout(ctx, d.app.cfg.tuning().StopTimeout/2)
 	defer giveUp()
-	d.stalled = time.AfterFunc(d.app.cfg.tuning().DrainPatience, giveUp)
+	d.stalled = time.AfterFunc(d.app.drainPatience(), giveUp)
 	defer d.stalled.Stop()
 	isLast, err := p.member.AwaitLast(ctx, d.app.cfg.tuning().Now())
 	if err != nil || !isLast {
@@ -110,7 +110,7 @@ func (d *stopDrain) measure(ctx context.Context) error {
 	restored := d.app.monitor.RestoredOffsets()
 	hasProgressed := inFlight.Progress != d.inFlight.Progress || restored != d.restored
 	if hasProgressed {
-		d.stalled.Reset(d.app.cfg.tuning().DrainPatience)
+		d.stalled.Reset(d.app.drainPatience())
 	}
 	d.inFlight = inFlight
 	d.restored = restored

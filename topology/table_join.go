@@ -16,6 +16,9 @@ import (
 //
 //	priced := orders.JoinTable(prices, Order.WithPrice)
 //
+// If a live record finds no row, it waits up to five seconds for an older row that is still on its way, and the task's later
+// records wait with it. To shorten that wait, give the table's source a shorter [IdleTimeout].
+//
 // A record from before the app first read the table finds the row of its own event time, or else its key's first retained
 // row. So last year's orders match the customers that you have imported today.
 //

@@ -27,6 +27,8 @@ type Progress struct {
 	Ended bool
 	// Inputs is indexed by source. It is empty before the first snapshot.
 	Inputs []InputProgress
+	// Misses belongs to the proof of order in Inputs. It is nil if a lookup that finds no row needn't wait longer than other records.
+	Misses *Misses `json:",omitempty"`
 	// Outputs is indexed by sink. It is empty if nothing is known.
 	Outputs []OutputProgress
 }

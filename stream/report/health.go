@@ -148,6 +148,9 @@ type TaskHealth struct {
 	// WaitsFor names the topic that a join or other ordered operator is waiting on, because earlier records may still
 	// arrive there. It is "" if the task isn't waiting.
 	WaitsFor string `json:"waits_for,omitempty"`
+	// WaitingLookup names the join that has found no row for a record, while the task waits a few seconds for that row to arrive
+	// in WaitsFor. Otherwise it is "".
+	WaitingLookup string `json:"waiting_lookup,omitempty"`
 	// Correcting names the store whose outputs the task is correcting or filling after a deploy, or is "". The task keeps
 	// processing its input meanwhile.
 	Correcting string `json:"correcting,omitempty"`

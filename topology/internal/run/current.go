@@ -41,7 +41,12 @@ type current struct {
 	Resender *Resender
 	// retracting is set in the latter case.
 	retracting *retractor
+	// Predicting is set while the task only finds out whether a record would miss in a lookup, see lookahead.go.
+	Predicting bool
 }
+
+// isTrying reports whether the current record isn't a real one, so that neither its errors nor its drops count.
+func (c *current) isTrying() bool { return c.Predicting || c.Resender.IsTrying() }
 
 // NextStep returns the number that would be appended to the current turn's path if a record were written or queued
 // now. These numbers order the results of one source record.

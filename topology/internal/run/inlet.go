@@ -43,6 +43,9 @@ type Inlet struct {
 	// name is the inlet's key in Instance.entries. to returns the sink that processes the inlet's records.
 	name string
 	to   func() AnySink
+	// See [Inlet.AwaitRows] and [Inlet.AllowTrials].
+	lookup       *lookup
+	allowsTrials bool
 }
 
 // NewInlet creates an input for an operator that calls user functions. An operator with several [Ports] must create
@@ -103,7 +106,7 @@ func (in *Inlet) NoValue[K, V any](r *Record[K, V]) bool {
 //
 //go:noinline
 func (in *Inlet) Drop(reason plan.DropReason) error {
-	if !in.I.Resender.IsTrying() {
+	if !in.I.isTrying() {
 		in.I.Ctx.Dropped(in.Operator, reason, nil)
 	}
 	return nil
@@ -125,7 +128,7 @@ func (in *Inlet) Handle(err error, record any) error {
 
 // HandleAny is [Inlet.Handle] for an operator without type parameters.
 func (in *Inlet) HandleAny(err error, r AnyRecord) error {
-	if in.I.Resender.IsTrying() {
+	if in.I.isTrying() {
 		return err
 	}
 	f := failure{site: in.site, err: err}

@@ -35,6 +35,8 @@ type node struct {
 	expiry *ExpiryPosition
 	// stages lists the nearest watermark stages at or upstream of this node.
 	stages []*stage
+	// lookahead is nil unless the task reads the node's topic, and has called [Instance.WouldMiss] for it.
+	lookahead *lookahead
 	// element points to the index of a one-to-many operator's current output. It is nil for other operators.
 	element *int
 	streak  *streak

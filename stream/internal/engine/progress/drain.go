@@ -176,7 +176,8 @@ func (t *Tracker) ObserveDraining(s *Snapshot, horizons Horizons) plan.Progress 
 	return p
 }
 
-// drainIntakeMS is how long a drain keeps accepting new input with times before its horizon, beyond [Limits.Order].
+// drainIntakeMS is how long a drain keeps accepting new input with times before its horizon, beyond [Limits.Order] and
+// [Limits.MissWait].
 const drainIntakeMS = 2000
 
 // limitDrain sets [plan.InputProgress.DrainEnds] once a drain has accepted new input for long enough.
@@ -187,7 +188,7 @@ func (t *Tracker) limitDrain(s *Snapshot, inputs []plan.InputProgress) {
 	if t.drainBegan == 0 {
 		t.drainBegan = s.Began
 	}
-	if t.drainEnd == nil && s.Began-t.drainBegan >= t.limits.Order.Milliseconds()+drainIntakeMS {
+	if t.drainEnd == nil && s.Began-t.drainBegan >= (t.limits.Order+t.limits.MissWait(t.plan)).Milliseconds()+drainIntakeMS {
 		t.drainEnd = s
 	}
 	if t.drainEnd == nil {

@@ -15,6 +15,8 @@ import (
 type Limits struct {
 	// Order is how long an ordered task waits for earlier records that are not written yet.
 	Order time.Duration
+	// Miss is how long it waits for them if a lookup would otherwise find no row, see [plan.Misses].
+	Miss time.Duration
 	// Idle is how long a quiet partition holds back watermarks, unless its source sets its own idle timeout.
 	Idle time.Duration
 	// Failover is how long producers may need to leave a silent leader, see [Failovers].
@@ -27,7 +29,7 @@ func (l Limits) idleMS(s plan.Source) int64 {
 }
 
 // DefaultLimits apply unless the app configures its own.
-var DefaultLimits = Limits{Order: 100 * time.Millisecond, Idle: 30 * time.Second, Failover: 75 * time.Second}
+var DefaultLimits = Limits{Order: 100 * time.Millisecond, Miss: 5 * time.Second, Idle: 30 * time.Second, Failover: 75 * time.Second}
 
 // Tracker turns snapshots into the [plan.Progress] of one sub-topology. Package watermark explains its proofs. It is not
 // safe for concurrent use.
@@ -55,6 +57,9 @@ type Tracker struct {
 	quiet                    map[string][]quiet
 	// written tracks the upstream repartition topics and the sub-topology's own outputs, by full name.
 	written map[string]*written
+	// misses extends the proofs of order. latestMisses is its result for the current snapshot.
+	misses       missTracker
+	latestMisses *plan.Misses
 	// available is the wall time since which producers have been able to write all input, or 0 while they may be unable to.
 	available int64
 	last      int64 // when the last snapshot finished
@@ -99,6 +104,7 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 		t.merged = slices.Insert(t.merged, 0, commands)
 	}
 	t.ordered = t.merged[:len(t.merged)-1] // omit the task's own sources: it can't commit them until the proof is done
+	t.misses = missTracker{app: app, sub: t.sub, limits: limits, rowInputs: p.RowInputs(*t.sub), upstream: t.ordered}
 	if t.sub.ReadsClock() {
 		t.beforeClock = p.BeforeClock(app, sub)
 	}
@@ -158,6 +164,7 @@ func (t *Tracker) Fail() {
 	clear(t.quiet)
 	t.orderRounds = nil
 	t.clockRounds = nil
+	t.misses.restart()
 	t.available = 0
 }
 
@@ -210,8 +217,10 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	if t.sub.ReadsClock() {
 		t.proveClock(snapshot, inputs)
 	}
+	t.latestMisses = t.misses.observe(snapshot, snapshot.fedUntil(t.merged...))
 	next := &round{first: snapshot, stages: t.ordered, withheld: map[string]plan.Watermark{}}
 	if proven := t.orderRounds.advance(next, snapshot, t.advanceOrder); proven != nil {
+		t.progress.Misses = t.misses.complete(proven.misses, snapshot, t.Ended)
 		for i, s := range t.sub.Sources {
 			topic := s.FullName(t.app)
 			if s.Ordered {
@@ -264,6 +273,7 @@ func (t *Tracker) advanceOrder(r *round, snapshot *Snapshot) bool {
 			return false
 		}
 		r.targets = snapshot
+		r.misses = t.latestMisses
 	}
 	passed := r.advance(snapshot)
 	if r.targets == snapshot && !passed {

@@ -40,7 +40,7 @@
 //
 // A quiet partition would make step 3 wait forever. The wait therefore also ends when the cluster's offsets prove that
 // no record is on its way (proof.go). If an earlier record is written after that, it runs late and is counted as out of
-// order. Where a fetch happens to end never affects the order.
+// order. A head whose lookup would find no row waits longer (miss.go). Where a fetch happens to end never affects the order.
 //
 // Deadlines on the wall clock wait for earlier records in much the same way, see clock.go.
 //

@@ -23,6 +23,11 @@ type merge struct {
 	ordered []*source
 	// awaited is the source for which the earliest ordered head waits, or nil. It is only for diagnosis.
 	awaited *source
+	// isMissing is set if that head waits for a row. miss describes the latest head that has done so, see miss.go.
+	isMissing bool
+	miss      miss
+	// rowSources is mayRun's scratch list of the sources from which the head might still get a row.
+	rowSources []*source
 
 	host *Task
 }
@@ -118,18 +123,37 @@ func (m *merge) earliest() *source {
 // mayRun reports whether the earliest ordered head may run, because no earlier record can still arrive. The head's own
 // source is asked too, since a sorting input can receive an earlier record.
 func (m *merge) mayRun(c *candidate) bool {
+	m.isMissing = false
 	if c.postponed {
 		return false
 	}
+	m.rowSources = m.rowSources[:0]
 	for _, s := range m.ordered {
-		if s.orderedInput().mayPrecede(c.turn, s == c.source) && !m.tryProof(s, c.turn.Time) {
-			m.awaited = s
-			m.host.hurry()
+		if !s.orderedInput().mayPrecede(c.turn, s == c.source) {
+			continue
+		}
+		if !m.tryProof(s, c.turn.Time) {
+			m.await(s)
+			return false
+		}
+		if m.mayDeliverRow(s, c) {
+			m.rowSources = append(m.rowSources, s)
+		}
+	}
+	for _, s := range m.rowSources {
+		if m.wouldMiss(c, s) {
+			m.isMissing = true
+			m.await(s)
 			return false
 		}
 	}
 	m.awaited = nil
 	return true
+}
+
+func (m *merge) await(s *source) {
+	m.awaited = s
+	m.host.hurry()
 }
 
 // awaitsChunk reports whether the merge waits for an unordered source without a head, see fetchWaitMS.

@@ -103,7 +103,8 @@ func (m *merge) offerProof(latest *plan.Progress) {
 		if s.proof.Snapshots == latest.Snapshots {
 			continue
 		}
-		if s.hasExaminedNeeded(latest) || !m.hasDueRecord(&s.proof) {
+		isTooOldForMiss := m.isMissing && m.miss.rows == s
+		if s.hasExaminedNeeded(latest) || !m.hasDueRecord(&s.proof) || isTooOldForMiss {
 			s.proof = *latest
 		}
 	}

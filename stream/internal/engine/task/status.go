@@ -73,6 +73,9 @@ func (t *Task) Standing() *symptom.Standing {
 	}
 	if t.merge.awaited != nil {
 		standing.Awaits = t.merge.awaited.topic
+		if t.merge.isMissing {
+			standing.Lookup = t.merge.miss.lookup
+		}
 	}
 	for _, s := range t.sources {
 		if s.exists {

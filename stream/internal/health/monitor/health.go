@@ -38,6 +38,7 @@ func (m *Monitor) taskHealth(id plan.TaskID) report.TaskHealth {
 		t.Inputs = r.inputs()
 		standing, _ := r.lastStanding()
 		t.WaitsFor = standing.Awaits
+		t.WaitingLookup = standing.Lookup
 		t.Correcting = standing.Correcting
 		t.Rereading = standing.Rereading
 	}

@@ -75,6 +75,8 @@ type Standing struct {
 	// set if the task is waiting for slower tasks to catch up.
 	Awaits string
 	Ahead  bool
+	// Lookup names the operator that lacks a row, if that row is what the task awaits. Otherwise it is "".
+	Lookup string
 	// Blocked is set if an operator takes no input until some of its calls have returned.
 	Blocked bool
 	// Backfills is set while the task feeds existing table rows to new operators. It reads no input until that is done.

@@ -177,7 +177,7 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 	addsSteps := c.added() != nil
 	out, err := schedule.Run(plans[0], in, c.Schedule, schedule.Options{
 		Chain: plans[1:], NoClock: true, Former: former, Stuck: c.Stuck, Drain: c.Drains, AtLeastOnce: c.atLeastOnce,
-		ForgetsRows: c.forgetsRows(), FirstRead: c.firstRead,
+		ForgetsRows: c.forgetsRows(), Delays: c.delays(), Start: c.startOfClock(), FirstRead: c.firstRead,
 		Pace: c.Pace, Calm: c.Schedule == 0, EventTime: func(_ string, r *plan.Record) int64 { return writes[r.Offset].Reached },
 	})
 	mayRefuse := addsSteps || errors.Is(err, schedule.ErrKeylessMoved)
@@ -212,6 +212,7 @@ func (c Case) run(former *plan.Physical, plans []*plan.Physical) error {
 	if c.Raises != 0 && out.ChangedRows != "" && !c.outOfOrder && !counted {
 		return fmt.Errorf("no function has changed, but the verification finds differences in store %s", out.ChangedRows)
 	}
+	explained = explained || c.Pace == schedule.Timed // hits overtake the slow rows of other keys, which changes no result
 	if counted && !explained {
 		err = errors.Join(fmt.Errorf("%d records count as out of order and %d as behind a closed window, but no producer has paused", out.OutOfOrder, out.Closed), err)
 	}

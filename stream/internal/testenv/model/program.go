@@ -147,6 +147,8 @@ type How struct {
 	Source bool
 	// Quiet is set for a source whose records stop early.
 	Quiet bool
+	// Delay is how long a source's producer takes to deliver a record, if it writes by the clock.
+	Delay int64
 	// AnyOrder is set for an aggregation that opts out of order.
 	AnyOrder bool
 	// RepeatIn is set on steps created by [Step.RepeatIn].

@@ -104,7 +104,8 @@ func (w *World) Deploy(p *plan.Physical) {
 	old := w.apps[0]
 	w.stopApp(old)
 	d := w.compare(p)
-	if w.err == nil && d.NeedsDrain {
+	mayAwaitRows := w.opts.Pace == Timed // a handover drains in any case, which gives their rows time to arrive
+	if w.err == nil && (d.NeedsDrain || mayAwaitRows) {
 		w.startWithRandomWorkers(old)
 		w.drain()
 		w.stopApp(old)

@@ -72,7 +72,7 @@ func (w *World) drain() {
 		if drained && unread == 0 {
 			return
 		}
-		w.now = w.now.Add(w.idleTime)
+		w.now = w.now.Add(w.drainPause())
 		if waits == 20 {
 			w.fail(fmt.Errorf("the drain has stalled at the horizons %d, with records in %v and %d before its targets", horizons, waiting, unread))
 		}

@@ -76,7 +76,7 @@ func (w *World) startApp(a *app, processes, workers int, order []int) {
 func (p *process) start() {
 	w := p.world
 	backend := memory.New()
-	p.Cluster = p.app.cluster.View(progress.DefaultLimits)
+	p.Cluster = p.app.cluster.View(w.limits())
 	p.known = make([]plan.Progress, len(p.app.plan.SubTopologies))
 	p.inbox = nil
 	p.receiver = progress.Receiver{}
@@ -125,6 +125,7 @@ func (p *process) poll(late bool) {
 		p.follows = false
 		p.inbox = nil
 	}
+	w.writeDue()
 	w.fail(p.globals.Follow())
 	p.Cluster.NoClock = w.opts.NoClock
 	if p.follows {

@@ -51,13 +51,19 @@ const (
 	// Paused writes the records while the apps run, but some producers pause, possibly for longer than the idle time.
 	// Records can therefore arrive out of order, or after their window has closed.
 	Paused
+	// Timed writes each record when the clock has passed its partition time by the topic's entry in [Options.Delays].
+	Timed
 )
 
-func (p Pace) String() string { return [...]string{"backlog", "live", "paused producers"}[p] }
+func (p Pace) String() string {
+	return [...]string{"backlog", "live", "paused producers", "timed producers"}[p]
+}
 
 // Options are the options of [Run].
 type Options struct {
 	Pace Pace
+	// Delays says how slow each topic's producers are at the pace Timed.
+	Delays map[string]time.Duration
 	// EventTime returns a record's event time, or plan.NoTime if the record doesn't advance time. It determines when live
 	// producers write the record. The default is the record's timestamp.
 	EventTime func(topic string, r *plan.Record) int64
@@ -271,6 +277,9 @@ func (w *World) produce() bool {
 	left := slices.DeleteFunc(slices.Clone(w.producers), func(p *producer) bool { return len(p.records) == 0 })
 	if len(left) == 0 {
 		return false
+	}
+	if w.opts.Pace == Timed { // writeDue writes them
+		return true
 	}
 	if w.opts.Pace == Paused && w.oneIn(4) {
 		pick(w.random, left...).pause = 1 + w.random.IntN(8)

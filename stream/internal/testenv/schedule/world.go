@@ -221,7 +221,7 @@ func (w *World) maySkipIdleTime() bool {
 	// on an upstream app that is silent for that long, and its later records then arrive out of order. The same holds for
 	// a producer whose source declares a disorder bound.
 	sorts := slices.ContainsFunc(w.apps[0].sources, func(s plan.Source) bool { return s.DisorderMS > 0 })
-	toleratesSilence := len(w.apps) == 1 && (!sorts || w.opts.Pace == Backlog)
+	toleratesSilence := len(w.apps) == 1 && (!sorts || w.opts.Pace == Backlog) && w.opts.Pace != Timed
 	return toleratesSilence || w.opts.Pace == Paused
 }
 

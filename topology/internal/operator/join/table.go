@@ -62,6 +62,7 @@ func joinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 //go:noinline
 func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, bool) R) run.Compile {
 	return joinTable(spec, left, f, func(i *run.Instance, n *graph.Node, in *run.Inlet) finder[K, V, T] {
+		in.AwaitRows(rowCheck[K, T](i, n))
 		var table stores.Lookup[K, T] // resolved on first use, because the table is compiled after this operator
 		return func(r *run.Record[K, V]) (value T, found, noKey bool, err error) {
 			if in.NoKey(r) {
@@ -74,6 +75,18 @@ func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 			return value, found, false, err
 		}
 	})
+}
+
+// rowCheck returns the function that tells a task whether a record will miss in a node's table.
+func rowCheck[K, T any](i *run.Instance, n *graph.Node) run.RowCheck {
+	var table stores.Lookup[K, T]
+	return func(key run.AnyField, at int64) (lacks bool, err error) {
+		if table == nil {
+			table = i.Tables[n.Tables[0]].(stores.Lookup[K, T])
+		}
+		_, found, err := table.Lookup(*(*K)(key), at)
+		return !found, err
+	}
 }
 
 // JoinGlobal joins a stream with a global table. The key function extracts the lookup key from each value.

@@ -19,13 +19,14 @@ func Filter(spec *run.AnyInput, f func(run.AnyRecord) (bool, error)) run.Compile
 		records := spec.Records
 		next := run.NextAny(i, n, records)
 		in := run.NewInlet(i, n, spec)
+		in.AllowTrials()
 		peeks := n.Calls == prop.ForEffects
 		if peeks && i.Graph.WithoutEffects {
 			return run.AnySink{Records: records, Process: next.Send}
 		}
 		reject := i.Rejections(n, next)
 		return run.AnySink{Records: records, Process: func(r run.AnyRecord) error {
-			repeatsEffect := peeks && (i.HasPassed(n.ID) || i.Repeating)
+			repeatsEffect := peeks && (i.HasPassed(n.ID) || i.Repeating || i.Predicting)
 			if records.Envelope(r).NullValue || repeatsEffect {
 				return next.Send(r)
 			}
@@ -75,6 +76,7 @@ func MapValues[K, V, V2 any](spec run.Input[K, V], f func(*run.Record[K, V]) (V2
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V2](i, n)
 		in := run.NewInlet(i, n, run.Erase(spec))
+		in.AllowTrials()
 		out := new(run.Record[K, V2])
 		null := run.NullRecord[K, V2]()
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
@@ -140,6 +142,7 @@ func FlatMapValues[K, V, V2 any](spec run.Input[K, V], f func(V) []V2) run.Compi
 	return func(i *run.Instance, n *graph.Node) any {
 		next := run.Next[K, V2](i, n)
 		in := run.NewInlet(i, n, run.Erase(spec))
+		in.AllowTrials()
 		out := new(run.Record[K, V2])
 		at := i.Element(n)
 		return run.Sink[K, V](func(r *run.Record[K, V]) error {
@@ -173,6 +176,7 @@ func FlatMapValues[K, V, V2 any](spec run.Input[K, V], f func(V) []V2) run.Compi
 func Split[K, V any](spec run.Input[K, V], predicates []func(V) bool) run.Compile {
 	return func(i *run.Instance, n *graph.Node) any {
 		in := run.NewInlet(i, n, run.Erase(spec))
+		in.AllowTrials()
 		var branches []*run.Outlet[K, V]
 		for _, reader := range i.Graph.Readers(n.ID) {
 			branches = append(branches, run.Side[K, V](i, reader))

@@ -189,9 +189,14 @@ func (x *expiry) Flush() error {
 }
 
 // expired reports whether a row with this timestamp should be treated as removed, even if it is still stored. In an
-// eager table, readers have seen every row, so a row stays visible until its tombstone has been emitted.
+// eager table, readers have seen every row, so a row stays visible until its tombstone has been emitted. A prediction
+// comes before the timers that emit it.
 func (c *KeyValueCache) expired(timestamp int64) bool {
-	return c.expiry != nil && (!c.eager || c.expiry.ttl.Wall) && c.expiry.expired(timestamp)
+	if c.expiry == nil {
+		return false
+	}
+	isLeftToTimers := c.eager && !c.expiry.ttl.Wall && !c.I.Predicting
+	return !isLeftToTimers && c.expiry.expired(timestamp)
 }
 
 // Renew prepares an entry for a new value. If the entry was removed, Renew resets its timestamp. Only the cache

@@ -95,6 +95,9 @@ func (v *versions) horizon() int64 {
 // missHistory warns that a lookup found nothing because its time is older than the retained history. For a redriven
 // record, it returns a [run.RecordError] instead, which turns the record back into a dead letter.
 func (v *versions) missHistory(at int64) error {
+	if v.I.Predicting {
+		return nil
+	}
 	if v.I.KeepsExpired() && !v.ownTimes {
 		return run.RecordError{Err: run.Expired(at, fmt.Sprintf("table %q no longer has the row of that time", v.clock.node.Name))}
 	}
@@ -246,7 +249,7 @@ func (v *VersionedTable[K, V]) Put(key K, value V, null bool, at int64) (stored 
 
 // Lookup implements [Lookup].
 func (v *VersionedTable[K, V]) Lookup(key K, at int64) (value V, found bool, err error) {
-	if _, value, found, err = v.findAsOf(key, at); err == nil && at != Latest {
+	if _, value, found, err = v.findAsOf(key, at); err == nil && at != Latest && !v.versions.I.Predicting {
 		v.versions.lookups.note(v.table.raw, at)
 	}
 	return value, found, err
