@@ -134,32 +134,6 @@ func (e *LateError) Error() string {
 		record, TimeText(e.Timestamp), TimeText(e.Stamp.Time), e.Missing)
 }
 
-// EarlyLookupsError warns that a join has found no rows, because its table's first row is later than the stream's records.
-type EarlyLookupsError struct {
-	Join, Table string
-	// Records is the number of records that have found the table's partition empty.
-	Records int64
-	// Earliest is the time of the earliest of these records, and FirstRow the time of the partition's first row.
-	Earliest, FirstRow int64
-	Versioned          bool
-	// IsInRebuild is set if only a rebuild has missed the rows, which is no reason to reset the app.
-	IsInRebuild bool
-}
-
-// Error implements error.
-func (e *EarlyLookupsError) Error() string {
-	facts := fmt.Sprintf("the stream's records begin at %s, but the first row in their partition of table %q is from %s",
-		TimeText(e.Earliest), e.Table, TimeText(e.FirstRow))
-	if e.IsInRebuild {
-		return facts
-	}
-	remedy := "pass topology.LoadFirst() to the table's From (for TableFromSource, rename the source instead)"
-	if e.Versioned {
-		remedy = "give them an earlier EventTime, or use ToTable with topology.LoadFirst()"
-	}
-	return fmt.Sprintf("%s: if the rows also apply to older records, %s, and reset the app", facts, remedy)
-}
-
 // MissedError is the cause of [DropClosed] for a record that was still processed, although some of its results were final.
 type MissedError struct {
 	// Time is the record's time.

@@ -199,11 +199,6 @@ func (m *Monitor) Unreadable(topic string, first, last int64, err error) {
 
 // Warn reports a problem that does not stop an operator.
 func (m *Monitor) Warn(operator string, err error) {
-	if early, ok := errors.AsType[*plan.EarlyLookupsError](err); ok {
-		early.IsInRebuild = m.isRebuild()
-		m.incidents.note(time.Now(), status.EarlyLookups, operator, early.Records, err)
-		return
-	}
 	if _, counts := errors.AsType[*plan.DisorderError](err); counts {
 		m.Metrics.Disordered.WithLabelValues(operator).Inc()
 		m.incidents.note(time.Now(), status.Disorder, operator, 1, err)

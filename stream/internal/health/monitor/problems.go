@@ -50,10 +50,9 @@ var problemOfDrop = map[plan.DropReason]string{
 var summaries = map[string]struct{ subject, message string }{
 	status.LateRecords:    {"operator", "late records are missing from the results; this one was furthest behind"},
 	status.ExpiredResults: {"topic", "results are older than the retention of their topic, so the cluster is about to delete them: raise retention.ms of the topic"},
-	status.EarlyLookups:   {"operator", "records found no match, because the table's rows are later than they are"},
 	status.Disorder:       {"operator", "records were too far out of order within their partition; sort them with topology.Disorder at their source"},
 	status.OutOfOrder: {"topic", "records arrived after newer records from other partitions, so a replay may give different results; " +
-		"if their producer is slow, increase Config.OrderDelay; if a table read with From is newer than its stream, use topology.LoadFirst; " +
+		"if their producer is slow, increase Config.OrderDelay; " +
 		"if a rebuild has just taken over, raise the store's Version once the app has caught up; " +
 		"if another app writes the topic, check whether one of its processes was stuck"},
 }

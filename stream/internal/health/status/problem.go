@@ -191,9 +191,6 @@ var (
 			"Grant them with `leat topology acls --upstream APP`. The app needs no restart.")
 	UnmatchedRecords = define("unmatched-records", Hint, "Operator {subject} has dropped {count} without a matching row", "record",
 		"Let the join wait longer, or handle its stream of unmatched records.")
-	EarlyLookups = define("early-lookups", Hint, "Join {subject} has processed {count} before the first row of its table", "record",
-		"The table's rows are newer than these records. If the rows also apply to older records, read them with `LoadFirst` into an unversioned table. "+
-			"Then run `leat app reset`, which will process all input again. `LoadFirst` has no effect on a topic that the app has already read, not even in a rebuild.")
 	UnseenField = define("unseen-field", Hint, "Recent records of topic {subject} lack a field, which may be optional or renamed", "",
 		"The app uses the zero value instead. If the field is optional, add `omitempty` to its `json` tag. Otherwise correct the tag or the producer. "+
 			"To be alerted when a field is missing, add a filter that requires it, with a `PassedAtLeast` expectation.")
@@ -275,8 +272,6 @@ func explain(p *Problem) {
 var nextInRebuild = map[string]string{
 	LostRecords: "Don't produce these records again, because the running version has processed them. If retention has deleted them, " +
 		"their windows keep their results, and the deploy is refused if another store would lose them without `FromRetained`.",
-	EarlyLookups: "If the running version found no rows for these records either, nothing is wrong. " +
-		"Otherwise stop the rollout, and check whether the table's topic has lost its older rows.",
 }
 
 // AdviseForRebuild adapts the advice in a rebuild's problems, which must come from [Explain].
