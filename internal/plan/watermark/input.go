@@ -3,7 +3,8 @@ package watermark
 import "github.com/leatlog/leat/internal/plan"
 
 // Input tracks event time in an input partition whose records need sorting, either because its source declares a
-// disorder bound or because another app writes it. Like [PartitionTime], it depends only on the records read so far.
+// disorder bound or because another app writes it. It depends only on the records read so far, and on which
+// large steps the caller believes.
 //
 //	event time   10   14   12   20   15      with a disorder of 3
 //	turn         10   14   12   20   17      the last record is beyond the bound
@@ -40,13 +41,15 @@ const longGapMS = 31 * 24 * 3600 * 1000
 // or nil.
 //
 // A record with a large step is sorted by its own time, and the Promise follows only once the step is confirmed. But a record
-// from the year 2099 would wait in the sorter forever. So after a gap of over a month, believes must accept the time.
+// from the year 2099 would wait in the sorter forever. So believes must accept the time, and give the same answer if the record
+// is read again.
 func (in *Input) Read(eventTime, written int64, g plan.Guards, h *plan.Handover, believes func(time int64) bool) (r Reading) {
 	own, bound := eventTime, int64(0)
 	r.Claim = eventTime
 	if h == nil {
 		in.PartitionTime, r.Doubt = in.After(eventTime, written, g)
-		if r.Doubt == Unconfirmed && (eventTime-in.Time <= longGapMS || believes(eventTime)) {
+		passesAtOnce := in.Disorder == 0 && eventTime-in.Time <= longGapMS // without a bound, no record waits for long
+		if r.Doubt == Unconfirmed && (passesAtOnce || believes(eventTime)) {
 			r.Doubt = NoDoubt
 		}
 		if r.Doubt != NoDoubt {

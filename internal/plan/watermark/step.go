@@ -8,10 +8,10 @@ import "github.com/leatlog/leat/internal/plan"
 // Suppose that a partition is at 12:00, and its next record is from 15:00. That record is processed at 15:00, unless its clock
 // is evidently wrong:
 //
-//	followed by     verdict
-//	15:01           Confirmed
-//	12:01, 15:01    Plausible: the record from 12:01 is a straggler
-//	12:01, 12:02    Wrong: time goes on without the record, so it is processed at 12:00
+//	followed by            verdict
+//	15:01                  Confirmed
+//	12:01, 15:01, 15:02    Plausible: the record from 12:01 is a straggler
+//	12:01, 12:02           Wrong: time goes on without the record, so it is processed at 12:00
 //
 // If a wrong record waited for 15:00, three hours of timers and other input would overtake the good records behind it.
 //
@@ -21,6 +21,8 @@ type Step struct {
 	guards plan.Guards
 	// before has the step as its Jump.
 	before PartitionTime
+	// now is the partition's time after the records so far.
+	now PartitionTime
 	// settled is the time that the first following record leaves of the step. It is valid if isContradicted is set.
 	settled        PartitionTime
 	isContradicted bool
@@ -41,26 +43,29 @@ const (
 const Lookahead = 100
 
 // NewStep returns the Step for a record for which [PartitionTime.After] has returned p and Unconfirmed.
-func NewStep(p PartitionTime, g plan.Guards) Step { return Step{guards: g, before: p} }
+func NewStep(p PartitionTime, g plan.Guards) Step { return Step{guards: g, before: p, now: p} }
 
 // Add looks at the next record. Call it until the verdict is no longer Undecided.
 func (s *Step) Add(eventTime, written int64, hasSameKey bool) Verdict {
 	if eventTime == plan.NoTime || s.guards.IsAhead(eventTime, written) {
 		return Undecided
 	}
-	settled := s.before.settle(eventTime, s.guards)
-	isClose := settled.Time >= s.before.Jump
+	s.now, _ = s.now.After(eventTime, written, s.guards)
+	hasCaughtUp := s.now.Time >= s.before.Jump
 	isFirst := !s.isContradicted
 	switch {
-	case isClose && isFirst:
+	case hasCaughtUp && isFirst:
 		return Confirmed
-	case eventTime >= s.before.Jump:
+	case hasCaughtUp:
 		return Plausible
+	case eventTime >= s.before.Jump: // another unconfirmed step, perhaps from the same clock
+		return Undecided
 	case isFirst:
-		s.settled = settled
+		s.settled = s.before.settle(eventTime, s.guards)
 		s.isContradicted = true
 	}
-	timeGoesOn := !isFirst && !isClose && eventTime >= s.before.Time
+	isFarBehind := s.before.Jump-eventTime > s.guards.JumpMS
+	timeGoesOn := !isFirst && isFarBehind && eventTime >= s.before.Time
 	if hasSameKey || timeGoesOn {
 		return Wrong
 	}

@@ -110,8 +110,25 @@ func (in *topicInput) examine(head *plan.Record) {
 		in.judgeStep(h)
 	}
 	if h.state != awaitingRecords {
-		in.seen = max(in.seen, h.turn)
+		in.seen = max(in.seen, in.leadingTime(h.after.Time, h.turn))
 	}
+}
+
+// leadingTime returns the time that idle topics may follow: an unconfirmed time only if the clock has reached it.
+func (in *topicInput) leadingTime(confirmed, unconfirmed int64) int64 {
+	if unconfirmed > confirmed && in.host.aheadOfClock(unconfirmed) <= in.spec.Guards.JumpMS {
+		return unconfirmed
+	}
+	return confirmed
+}
+
+// lastStep returns the time of a record that has run at its own time and still awaits confirmation, or else the partition time.
+// A record that was too far in the future hasn't moved the task's time, and doesn't count even when the clock gets closer to it.
+func (in *topicInput) lastStep() int64 {
+	if in.time.Jump > in.host.StreamTime() {
+		return in.time.Time
+	}
+	return in.time.Latest()
 }
 
 // judgeStep decides on the head's step as far as the fetched records allow, and asks for more records if they don't suffice.

@@ -89,7 +89,7 @@ func (in *topicInput) turnInModel() (plan.Turn, bool) {
 func (in *topicInput) mayPrecede(turn plan.Turn, isOwn bool) bool {
 	switch {
 	case in.buffer.isEmpty():
-		return in.mayPrecedeFrom(in.latest(in.time), turn)
+		return in.mayPrecedeFrom(in.lastStep(), turn)
 	case in.examined.isUndecided() && !isOwn:
 		// If further records show that the step came from a wrong clock, the head's turn moves back, and may then precede another
 		// input's head.
@@ -191,7 +191,7 @@ func (in *topicInput) watermark(horizon int64) plan.Watermark {
 		// all windows until its head runs.
 		time = max(time, min(in.examined.after.Time, horizon))
 	}
-	return plan.Watermark{Time: time, Busy: time < min(in.latest(in.time), horizon)}
+	return plan.Watermark{Time: time, Busy: time < min(in.lastStep(), horizon)}
 }
 
 func (in *topicInput) observe(p *plan.InputProgress) bool {
@@ -211,7 +211,7 @@ func (in *topicInput) acceptLastStep(p *plan.InputProgress) bool {
 	if !isIdle && !in.host.cfg.Testing {
 		return false
 	}
-	moved := in.follow(min(in.latest(in.time), in.drain.horizon))
+	moved := in.follow(min(in.lastStep(), in.drain.horizon))
 	if moved {
 		in.host.markDirty()
 	}
@@ -226,7 +226,9 @@ func (in *topicInput) follow(time int64) bool {
 	return true
 }
 
-func (in *topicInput) greatestSeen() int64 { return max(in.seen, in.latest(in.time), in.followed) }
+func (in *topicInput) greatestSeen() int64 {
+	return max(in.seen, in.leadingTime(in.time.Time, in.lastStep()), in.followed)
+}
 
 // seeAhead raises seen to the last fetched record's event time, without decoding the records in between. Those
 // records could show that time to be wrong, so it is used only if the partition already has a time and the difference

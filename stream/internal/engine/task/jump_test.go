@@ -159,3 +159,24 @@ func TestStepThatAwaitsItsChunkIsNotOvertaken(t *testing.T) {
 	w.settle(time.Second)
 	w.expect([]string{"order+price"})
 }
+
+// A record that is three hours fast is the last one for a whole night. It must not close windows once it is only an hour ahead.
+func TestRejectedStepStaysRejected(t *testing.T) {
+	const hour = 3600_000
+	top := topology.New()
+	top.From(topic("events")).GroupByKey().Window(topology.Tumbling(time.Hour)).Reduce("hours", pair, topology.OnWindowClose()).Stream().
+		Map(func(_ topology.WindowedKey[string], values string) (string, string) { return "all", values }).To(topic("out"))
+	w := newWorld(t, top, rand.New(rand.NewPCG(1, 1)))
+	w.believeUntil(0)
+	w.send(event{Topic: "events", Value: "evening", At: 1})
+	w.send(event{Topic: "events", Value: "fast", At: 3*hour + hour/2})
+	w.settle(2 * idleTime)
+
+	w.believeUntil(2*hour + hour*3/4)
+	w.settle(2 * idleTime)
+	w.send(event{Topic: "events", Value: "morning", At: 2*hour + hour*3/4})
+	w.believeUntil(5 * hour)
+	w.send(event{Topic: "events", Value: "noon", At: 5 * hour})
+	w.settle(2 * idleTime)
+	w.expect([]string{"evening", "fast", "morning"})
+}

@@ -131,16 +131,25 @@ func (s *Step) findWrongClock(confirmed int64, records []*Turn) (next int64, las
 	const lookahead = 100
 	step := records[0]
 	next = noTime
+	reached, pending := confirmed, step.Time
 	for i := 1; i < len(records) && i <= lookahead; i++ {
 		r := records[i]
 		if !s.movesTime(r.Event) {
 			continue
 		}
-		isClose := s.vouchedFor(confirmed, step.Time, r.Time) == step.Time
-		if r.Time >= step.Time || (isClose && next == noTime) {
+		reached = s.vouchedFor(reached, pending, r.Time)
+		pending = r.Time
+		if !s.isLargeStep(reached, r.Time) {
+			reached = max(reached, r.Time)
+			pending = noTime
+		}
+		if reached >= step.Time {
 			break
 		}
-		timeGoesOn := next != noTime && !isClose && r.Time >= confirmed
+		if r.Time >= step.Time {
+			continue
+		}
+		timeGoesOn := next != noTime && s.isLargeStep(r.Time, step.Time) && r.Time >= confirmed
 		if next == noTime {
 			next = r.Time
 		}
