@@ -284,10 +284,10 @@ var brokenApps = []struct {
 		r.From(in).GroupBy("by-value", topology.Identity).Count("counts").Expect(everyHalfMinute)
 		r.feed("in", 10, 2*second, r.changed(plain, func(int) plan.Record { return plan.Record{Key: []byte("k"), Timestamp: time.Now().UnixMilli()} }))
 	}},
-	{"one record is from the future", "late-records counts", "offset 20 of partition 1 of topic in is from the future", 20 * second, func(r *rig) {
+	{"two records in a row are from the future", "late-records counts", "of partition 1 of topic in is from the future", 20 * second, func(r *rig) {
 		r.count(topology.Tumbling(10*second).Grace(0), timeInValue)
 		r.feed("in", 10, 2*second, func(i int) plan.Record {
-			return inPartition(1, sentRecord("k", fmt.Sprint(time.Now().Add(map[bool]time.Duration{true: 50 * minute}[i == 20]).UnixMilli())))
+			return inPartition(1, sentRecord("k", fmt.Sprint(time.Now().Add(map[bool]time.Duration{true: 50 * minute}[i == 20 || i == 21]).UnixMilli())))
 		})
 	}},
 	{"the field with the time is missing", "implausible-time in", "may be missing", 45 * second, func(r *rig) {

@@ -218,10 +218,11 @@ func thirdIsLate(i int) plan.Record {
 	return next
 }
 
-// twoInThreeAreLate makes records for one key, of which two thirds are an hour old.
+// twoInThreeAreLate makes records for one key, of which two thirds are an hour old. The first two aren't, so that the
+// second one confirms the partition's time.
 func twoInThreeAreLate(i int) plan.Record {
 	next := plain(0)
-	if i%3 != 0 {
+	if i == 2 || i == 3 || (i > 3 && i%3 != 0) {
 		next.Timestamp -= time.Hour.Milliseconds()
 	}
 	return next

@@ -188,7 +188,7 @@ func TestWindowsThatAResetLeavesOut(t *testing.T) {
 	inVirtualTime(t, func(r *rig) {
 		r.From(in).GroupBy("all", func(string) string { return "all" }).Window(topology.Tumbling(minute).Grace(0)).Count("counts")
 		r.must(r.client.AlterConfigs(r.ctx, client.TopicResource("in"), map[string]string{"message.timestamp.after.max.ms": "9999999999"}))
-		r.write("in", 1, func(int) plan.Record {
+		r.write("in", 2, func(int) plan.Record { // the second record confirms the step
 			return inPartition(0, plan.Record{Key: []byte("k"), Value: []byte("v"), Timestamp: time.Now().Add(20 * 24 * time.Hour).UnixMilli()})
 		})
 		r.feed("in", 10, 10*second, plain)
@@ -213,7 +213,7 @@ func TestWindowsThatAResetLeavesOut(t *testing.T) {
 			return err
 		}
 		run(func() { r.sleep(5 * second) })
-		r.must(r.client.DeleteRecords(r.ctx, map[client.Partition]int64{{Topic: "in"}: 1}))
+		r.must(r.client.DeleteRecords(r.ctx, map[client.Partition]int64{{Topic: "in"}: 2}))
 		r.cfg.AcceptLostRecords = true
 		r.must(reset())
 		run(func() {
