@@ -204,7 +204,7 @@ func LoadFirst() SourceOption {
 }
 
 // IdleTimeout sets how long one of the topic's partitions can go without new records before it is considered idle.
-// Windows don't wait for idle partitions. By default, the app's idle timeout applies.
+// Final results don't wait for idle partitions. By default, the app's idle timeout applies.
 func IdleTimeout(d time.Duration) SourceOption {
 	return option(func(s *options) { s.idleTimeout = d })
 }
