@@ -222,7 +222,11 @@ func (r *rig) openTransaction(topic string) (end func(commit bool)) {
 	other := r.transactional()
 	r.must(other.BeginTransaction())
 	for partition := range int32(2) {
-		r.must(other.ProduceSync(r.ctx, &kgo.Record{Topic: topic, Partition: partition, Key: []byte("x"), Value: []byte("0")}).FirstErr())
+		key := []byte("x")
+		for client.PartitionOf(key, 2) != partition { // a misplaced key would stop the app
+			key = append(key, 'x')
+		}
+		r.must(other.ProduceSync(r.ctx, &kgo.Record{Topic: topic, Partition: partition, Key: key, Value: []byte("0")}).FirstErr())
 	}
 	return func(commit bool) { r.must(other.EndTransaction(r.ctx, kgo.TransactionEndTry(commit))) }
 }
