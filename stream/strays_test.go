@@ -72,6 +72,17 @@ func (s *strayShop) version(version int, declared ...string) *topology.Plan {
 // place writes a value for each customer in [from, to), a second after the previous write.
 func (s *strayShop) place(topic string, by placer, value string, from, to int) {
 	s.t.Helper()
+	s.placeCopies(topic, func(key []byte) []int32 { return []int32{by(key)} }, value, from, to)
+}
+
+// placeHeartbeat writes the same record to every partition, without a header.
+func (s *strayShop) placeHeartbeat(topic string, customer int) {
+	s.t.Helper()
+	s.placeCopies(topic, func([]byte) []int32 { return []int32{0, 1, 2, 3} }, "tick", customer, customer+1)
+}
+
+func (s *strayShop) placeCopies(topic string, partitionsOf func(key []byte) []int32, value string, from, to int) {
+	s.t.Helper()
 	s.second++
 	p := must(s.client.NewProducer(s.t.Context(), client.ProducerConfig{}))(s.t)
 	defer p.Close()
@@ -79,7 +90,9 @@ func (s *strayShop) place(topic string, by placer, value string, from, to int) {
 	var failed []error
 	for n := from; n < to; n++ {
 		key := fmt.Append(nil, "c", n)
-		failed = append(failed, out.Append(by(key), 1000*s.second, key, []byte(value), nil))
+		for _, partition := range partitionsOf(key) {
+			failed = append(failed, out.Append(partition, 1000*s.second, key, []byte(value), nil))
+		}
 	}
 	if err := errors.Join(append(failed, p.Flush(s.t.Context()))...); err != nil {
 		s.t.Fatal(err)
@@ -307,6 +320,42 @@ func TestStraysFromBeforeTheUpgrade(t *testing.T) {
 	s.place(s.orders, astray, "new", 10, 20)
 	app.awaitStray(s.orders)
 	s.expect(parcelsOf("old to ", 10, 20), parcelsOf("tea to Oslo", 0, 40))
+}
+
+// Some customers come from another producer, and a writer from Leat 0.3 sends heartbeats. Only a key in two partitions is a fault.
+func TestAggregationStopsOnlyAtASplitKey(t *testing.T) {
+	slow.Extra(t)
+	s := newStrayShop(t)
+	top := topology.New()
+	top.From(textTopic(s.orders)).GroupByKey().Reduce("all", concatenate).To(textTopic(s.parcels))
+	app := s.start(build(t, top), nil)
+	s.place(s.orders, byMurmur2, "a", 0, 40)
+	s.awaitProcessed(app)
+	s.place(s.orders, byMurmur2, "a", 40, 80)
+	s.place(s.orders, astray, "b", 80, 90)
+	s.placeHeartbeat(s.orders, 1000)
+	s.awaitProcessed(app)
+	s.expect(parcelsOf("a", 0, 80), parcelsOf("b", 80, 90), slices.Repeat(parcelsOf("tick", 1000, 1001), 4))
+	s.place(s.orders, astray, "c", 79, 80)
+	if advice := app.awaitStray(s.orders); !strings.Contains(advice, "earlier keys") {
+		t.Errorf("the advice is %s", advice)
+	}
+}
+
+// A new app finds unmarked heartbeats in a long backlog. It saves how far it has checked that backlog.
+func TestJoinOfABacklogWithUnmarkedHeartbeats(t *testing.T) {
+	slow.Extra(t)
+	s := newStrayShop(t)
+	s.place(s.cities, byMurmur2, "Oslo", 0, 1000)
+	s.placeHeartbeat(s.cities, -1)
+	s.place(s.cities, byMurmur2, "Bern", 1000, 150_000)
+	s.place(s.orders, byMurmur2, "tea", 0, 40)
+	s.awaitProcessed(s.start(s.program(), nil))
+	s.expect(parcelsOf("tea to Oslo", 0, 40))
+	await.True(t, "a note has the checked offsets", func() bool {
+		app := s.prefix + "app"
+		return len(must(plantopic.ReadNotes(t.Context(), s.client, app, app+"/keys/"+s.cities+"/checked"))(t)) == 1
+	})
 }
 
 // The edit keeps the store, so it needs neither the earlier input nor a new output.

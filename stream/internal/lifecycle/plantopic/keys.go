@@ -141,11 +141,15 @@ func (k *KeyNotes) Append(ctx context.Context, notes []keys.Note, now time.Time)
 	return k.CatchUp(ctx)
 }
 
-// keyFor returns a new key, so that compaction can't replace a note with a later one. Only a partition's latest stray is kept.
+// keyFor returns a new key, so that compaction can't replace a note with a later one. Only a partition's latest stray is kept,
+// and a topic's latest checked offsets.
 func (k *KeyNotes) keyFor(note keys.Note) string {
 	prefix := keysPrefix(k.app) + note.Topic + "/"
 	if note.Stray != nil {
 		return fmt.Sprintf("%sstray/%d-of-%d", prefix, note.Stray.Partition, note.Partitions)
+	}
+	if note.Checked != nil {
+		return prefix + "checked"
 	}
 	return prefix + rand.Text()
 }

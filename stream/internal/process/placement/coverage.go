@@ -1,6 +1,10 @@
 package placement
 
-import "github.com/leatlog/leat/internal/kafka/client"
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+)
 
 // offsets has an offset for each of some partitions.
 type offsets map[client.Partition]int64
@@ -12,10 +16,16 @@ type coverage struct {
 	checked, fetched offsets
 	// cleared are the end offsets at the last complete scan. The records before them can be joined whatever follows.
 	cleared offsets
+	// due are the end offsets that were known at the previous tick. They should have been checked by the next one.
+	due offsets
 	// isAhead is set during a scan if a task has read past cleared.
 	isAhead bool
-	// hasFailed is set if the last scan has failed. Tasks then don't wait for the next one.
-	hasFailed bool
+
+	// failingSince is the time of the first scan that has failed since the last success, or zero.
+	failingSince time.Time
+	// hasGivenUp is set if scans have failed for too long. Tasks then don't wait for a scan until it has reached stuck.
+	hasGivenUp bool
+	stuck      offsets
 }
 
 type phase uint8
@@ -27,8 +37,10 @@ const (
 	scanning               // the process reads records that have stayed unchecked
 )
 
+func newCoverage() *coverage { return &coverage{checked: offsets{}, fetched: offsets{}} }
+
 func (c *coverage) holds() bool {
-	return c.phase == starting || (c.phase == scanning && c.isAhead && !c.hasFailed)
+	return c.phase == starting || (c.phase == scanning && c.isAhead && !c.hasGivenUp)
 }
 
 // begin is called when a task starts to read.
@@ -45,12 +57,12 @@ func (c *coverage) restart() {
 	}
 }
 
-// forgetOffsets is called when a topic is first read, and when it is replaced or resized.
-func (c *coverage) forgetOffsets() {
-	c.checked = offsets{}
-	c.fetched = offsets{}
-	c.cleared = nil
-	c.restart()
+// successor returns the coverage for after a topic has been replaced or resized.
+func (c *coverage) successor() *coverage {
+	next := newCoverage()
+	next.phase = c.phase
+	next.restart()
+	return next
 }
 
 func (c *coverage) check(p client.Partition, next int64) { c.checked[p] = max(c.checked[p], next) }
@@ -84,11 +96,39 @@ func (c *coverage) beginScan(hasOwnTopic bool) {
 	}
 }
 
-// endScan is called after a scan up to ends, which is nil if the scan has failed.
+// proceed is called whenever the cluster has answered a scan. If the input has become readable again, the tasks wait again.
+func (c *coverage) proceed() {
+	if c.hasGivenUp && len(c.gaps(c.stuck)) == 0 {
+		c.hasGivenUp = false
+		c.failingSince = time.Time{}
+	}
+}
+
+// endScan is called after a complete scan up to ends.
 func (c *coverage) endScan(ends offsets) {
 	c.phase = following
-	c.hasFailed = ends == nil
-	if ends != nil {
-		c.cleared = ends
+	c.cleared = ends
+	c.failingSince = time.Time{}
+	c.hasGivenUp = false
+	c.stuck = nil
+}
+
+// failScan is called after a scan up to ends has failed, and reports whether the tasks stop waiting. ends is nil if they are
+// unknown. since is when the scan began to fail.
+func (c *coverage) failScan(ends offsets, since, now time.Time) bool {
+	if c.failingSince.IsZero() {
+		c.failingSince = since
 	}
+	if now.Sub(c.failingSince) < patience {
+		return false
+	}
+	c.phase = following
+	c.hasGivenUp = true
+	if len(ends) > 0 {
+		c.stuck = c.gaps(ends)
+		for p := range c.stuck {
+			c.stuck[p]++
+		}
+	}
+	return true
 }

@@ -3,20 +3,20 @@ package placement
 import (
 	"maps"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
 )
 
 func TestTasksWaitOnlyForTheScansThatTheyNeed(t *testing.T) {
 	rows, orders := client.Partition{Topic: "rows"}, client.Partition{Topic: "orders"}
-	var c coverage
+	c := newCoverage()
 	expect := func(holds bool, when string) {
 		t.Helper()
 		if c.holds() != holds {
 			t.Fatalf("%s, holds returns %v", when, !holds)
 		}
 	}
-	c.forgetOffsets()
 	c.begin()
 	expect(true, "before the first scan")
 	c.check(rows, 50)
@@ -32,10 +32,27 @@ func TestTasksWaitOnlyForTheScansThatTheyNeed(t *testing.T) {
 	c.fetch(orders, 101)
 	expect(true, "once a task has a newer order")
 
-	c.endScan(nil)
+	start := time.Unix(1, 0)
+	c.failScan(offsets{rows: 70}, start, start)
+	expect(true, "after one failure")
+	later := start.Add(patience)
+	c.failScan(offsets{rows: 70}, later, later)
 	c.beginScan(false)
-	expect(false, "after a scan has failed")
+	c.proceed()
+	expect(false, "while the rows stay unreadable")
+	c.check(rows, 51)
+	c.proceed()
+	expect(true, "once the rows are readable again")
 	c.endScan(offsets{rows: 70, orders: 101})
 	c.beginScan(true)
 	expect(true, "if orders also come from a repartition")
+
+	obsolete := c
+	c = c.successor()
+	obsolete.check(rows, 70)
+	obsolete.endScan(offsets{rows: 70})
+	expect(true, "after a scan of a topic's predecessor")
+	if gaps := c.gaps(offsets{rows: 70}); !maps.Equal(gaps, offsets{rows: 0}) {
+		t.Fatalf("the new topic's gaps are %v", gaps)
+	}
 }

@@ -8,6 +8,9 @@
 // No operator has seen the record, so error policies don't apply. The tasks continue when `leat app skip` covers the
 // record. Otherwise a deploy has to add a repartition, after which the topic needs no check.
 //
+// Two verdicts need a search of the topic first. A stray may be a heartbeat without a header, which has copies in all
+// partitions. And in a group with one input, a key that defies the hash is a stray only if it is also where the hash puts it.
+//
 // # Records that other tasks read
 //
 // Suppose that a customer's row belongs in partition 1, but is in partition 2. Task 1 never reads that row, and would
@@ -19,5 +22,6 @@
 //
 // If records stay unchecked for a [checkInterval], the process asks the plan topic whether another process has stopped at a
 // stray. If they are records that a join looks up, it also reads them itself, and holds the tasks that might need them
-// meanwhile. It does the same before a join's first record. An app that keeps up reads nothing twice.
+// meanwhile. It does the same before a join's first record. After a long scan, it notes the offsets in the plan topic, so that
+// later processes needn't repeat it.
 package placement

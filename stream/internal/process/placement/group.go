@@ -46,22 +46,21 @@ type group struct {
 	// isHeld caches whether the tasks must wait. It changes only under mu.
 	isHeld atomic.Bool
 	wake   chan struct{}
-	// due has the end offsets that must be checked by the next tick. Only the group's goroutine uses it.
-	due offsets
 
 	mu      sync.Mutex
 	readers int
 	// asked has the keys for the next notes, by topic.
-	asked map[string][]keys.Sighting
+	asked map[string][]unknownKey
 	// strays has each partition's first stray.
-	strays   map[client.Partition]*stop
-	coverage coverage
+	strays map[client.Partition]*stop
+	// coverage is replaced along with a topic, so that a scan which is still running updates only the obsolete one.
+	coverage *coverage
 }
 
 func newGroup(cfg *Config, notes *notebook, sub *plan.SubTopology, sources []plan.Source) *group {
 	g := &group{
 		cfg: cfg, notes: notes, sub: sub.ID, preparing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1),
-		asked: map[string][]keys.Sighting{}, strays: map[client.Partition]*stop{},
+		asked: map[string][]unknownKey{}, strays: map[client.Partition]*stop{}, coverage: newCoverage(),
 	}
 	for _, s := range sources {
 		isLookedUp := keys.IsLookedUp(sub, s)
@@ -102,9 +101,13 @@ func (g *group) change(f func()) {
 }
 
 // open counts a reader, and reports whether the topic is one of the group's inputs and has several partitions.
-func (g *group) open(topic string) bool {
-	if g.inputNamed(topic) == nil || g.currentView().rule.For(topic) == nil {
-		return false
+func (g *group) open(topic string) (_ keys.Input, isChecked bool) {
+	if g.inputNamed(topic) == nil {
+		return keys.Input{}, false
+	}
+	rule := g.currentView().rule.For(topic)
+	if rule == nil {
+		return keys.Input{}, false
 	}
 	g.change(func() {
 		g.readers++
@@ -113,20 +116,25 @@ func (g *group) open(topic string) bool {
 		}
 	})
 	wake.Up(g.wake)
-	return true
+	return rule.Input, true
 }
 
 func (g *group) close() { g.change(func() { g.readers-- }) }
 
 // fetched notes that a task has received a partition's records before an offset.
-func (g *group) fetched(p client.Partition, next int64) {
-	if g.isJoin {
-		g.change(func() { g.coverage.fetch(p, next) })
+func (g *group) fetched(in keys.Input, p client.Partition, next int64) {
+	if !g.isJoin {
+		return
 	}
+	g.change(func() {
+		if slices.Contains(g.currentView().rule.Group().Inputs, in) {
+			g.coverage.fetch(p, next)
+		}
+	})
 }
 
 // ask requests a note about unknown keys. A new view will follow.
-func (g *group) ask(topic string, unknown []keys.Sighting) {
+func (g *group) ask(topic string, unknown []unknownKey) {
 	g.change(func() { g.asked[topic] = append(g.asked[topic], unknown...) })
 	wake.Up(g.wake)
 }
@@ -138,7 +146,7 @@ func (g *group) run(ctx context.Context) {
 	for {
 		isTick := false
 		var nextTick <-chan time.Time
-		if g.isJoin || g.err() != nil {
+		if g.isJoin || g.isStopped() {
 			nextTick = ticks.C
 		}
 		select {
@@ -152,11 +160,11 @@ func (g *group) run(ctx context.Context) {
 			continue
 		}
 		g.learnAsked(ctx)
-		g.announceStops(ctx)
+		g.examineStops(ctx)
 		if isTick && g.err() != nil {
 			g.reviewStops(ctx)
 		}
-		if g.isJoin && g.err() == nil {
+		if g.isJoin && !g.isStopped() {
 			g.keepUp(ctx, isTick)
 		}
 	}
@@ -164,11 +172,11 @@ func (g *group) run(ctx context.Context) {
 
 // learnAsked writes the notes that readers have asked for.
 func (g *group) learnAsked(ctx context.Context) {
-	var asked map[string][]keys.Sighting
+	var asked map[string][]unknownKey
 	g.change(func() {
 		if len(g.asked) > 0 {
 			asked = g.asked
-			g.asked = map[string][]keys.Sighting{}
+			g.asked = map[string][]unknownKey{}
 		}
 	})
 	for _, in := range g.inputs {
@@ -179,12 +187,12 @@ func (g *group) learnAsked(ctx context.Context) {
 }
 
 // learn adds keys to the rule.
-func (g *group) learn(ctx context.Context, topic string, unknown []keys.Sighting) {
+func (g *group) learn(ctx context.Context, topic string, unknown []unknownKey) {
 	rule := g.currentView().rule.For(topic)
 	if rule == nil { // the topic has been recreated with one partition
 		return
 	}
-	if news := rule.News(unknown); len(news) > 0 { // otherwise a view that came after the reader's has answered it
+	if news := rule.News(g.sight(ctx, rule, unknown)); len(news) > 0 { // otherwise a view that came after the reader's has answered it
 		g.refresh(ctx, keys.Note{Input: rule.Input, Keys: news})
 	}
 }

@@ -27,7 +27,7 @@ type Config struct {
 // Guard checks the keys of a process's inputs. It is safe for concurrent use.
 type Guard struct {
 	cfg Config
-	// groups is indexed by sub-topology. A rebuild has none, because its app has checked the records that it reads.
+	// groups is indexed by sub-topology. A rebuild has none. Its input has been checked by its app, or else only sampled by the deploy.
 	groups [][]*group
 	// skipped is empty unless the process is a rebuild.
 	skipped plantopic.SkippedStrays
@@ -89,8 +89,9 @@ func (g *Guard) Err() error {
 func (g *Guard) Open(p client.Partition) *Reader {
 	r := &Reader{guard: g, partition: p}
 	for _, checked := range slices.Concat(g.groups...) {
-		if checked.open(p.Topic) {
+		if input, isChecked := checked.open(p.Topic); isChecked {
 			r.group = checked
+			r.input = input
 		}
 	}
 	return r

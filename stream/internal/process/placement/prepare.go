@@ -45,7 +45,7 @@ func (g *group) prepare(ctx context.Context) error {
 	err = g.notes.exchange(ctx, 0, keys.Begin(topics, unbegun, pasts), func(all []keys.Note, skips plantopic.Skips) {
 		g.change(func() {
 			g.view.Store(newView(topics, all, skips))
-			g.coverage.forgetOffsets()
+			g.coverage = g.coverage.successor()
 			clear(g.strays)
 		})
 	})

@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/worker"
+	"github.com/leatlog/leat/stream/internal/topics/keys"
 )
 
 // Reader checks the chunks of one feed. It belongs to the feed's goroutine.
@@ -15,6 +16,8 @@ type Reader struct {
 	partition client.Partition
 	// group is nil if the topic belongs to none, or has only one partition.
 	group *group
+	// input identifies the topic that the feed reads, which may get replaced.
+	input keys.Input
 	// kept is the chunk that the task must not see yet, or nil. keptBy is the view that has refused it.
 	kept   *worker.Chunk
 	keptBy *view
@@ -42,7 +45,7 @@ func (r *Reader) Next(fetch func() (*worker.Chunk, error)) (*worker.Chunk, error
 	found := v.check(r.partition, chunk.Records)
 	switch {
 	case found.stray != nil:
-		r.group.stopAt(v, *found.stray)
+		r.group.stopAt(v, r.partition, found.stray)
 		return nil, nil
 	case found.unknown != nil:
 		r.group.ask(r.partition.Topic, found.unknown)
@@ -50,7 +53,7 @@ func (r *Reader) Next(fetch func() (*worker.Chunk, error)) (*worker.Chunk, error
 	}
 	r.kept = nil
 	r.drop(chunk, found.skipped)
-	r.group.fetched(r.partition, chunk.Next)
+	r.group.fetched(r.input, r.partition, chunk.Next)
 	return chunk, nil
 }
 

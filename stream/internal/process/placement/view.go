@@ -18,6 +18,8 @@ type view struct {
 	skips plantopic.Skips
 	// announced lists the strays that have been reported in the plan topic.
 	announced []stray
+	// checked has the offsets that earlier scans have reached, in any process.
+	checked offsets
 }
 
 // stray is the position of a misplaced record.
@@ -27,19 +29,30 @@ type stray struct {
 }
 
 func newView(group keys.Group, notes []keys.Note, skips plantopic.Skips) *view {
-	v := &view{rule: keys.NewRule(group, notes), skips: skips}
+	v := &view{rule: keys.NewRule(group, notes), skips: skips, checked: offsets{}}
 	for _, note := range notes {
 		if note.Stray != nil && note.Stray.Group.Equal(group) {
 			v.announced = append(v.announced, stray{client.Partition{Topic: note.Topic, Partition: note.Stray.Partition}, note.Stray.Offset})
+		}
+		if note.Checked != nil && note.Checked.Group.Equal(group) {
+			for n, next := range note.Checked.Offsets {
+				v.checked[client.Partition{Topic: note.Topic, Partition: int32(n)}] = next
+			}
 		}
 	}
 	return v
 }
 
+// unknownKey is a key that the rule wants a note about. It is a copy, because a chunk's memory gets reused.
+type unknownKey struct {
+	key       string
+	partition int32
+}
+
 // findings is the result of checking some records. They may be processed if there are neither unknown keys nor a stray.
 type findings struct {
-	unknown []keys.Sighting
-	stray   *stray
+	unknown []unknownKey
+	stray   *plan.Record
 	// skipped has the offsets of the strays that `leat app skip` covers.
 	skipped []int64
 }
@@ -56,7 +69,7 @@ func (v *view) check(p client.Partition, records []plan.Record) (f findings) {
 		switch verdict := rule.Judge(p.Partition, r); {
 		case verdict == keys.Placed:
 		case verdict == keys.Unknown:
-			if key := rule.Sight(r.Key, p.Partition); !slices.Contains(f.unknown, key) {
+			if key := (unknownKey{string(r.Key), p.Partition}); !slices.Contains(f.unknown, key) {
 				f.unknown = append(f.unknown, key)
 			}
 			if len(f.unknown) == keysAtOnce {
@@ -67,7 +80,7 @@ func (v *view) check(p client.Partition, records []plan.Record) (f findings) {
 		case f.unknown != nil:
 			return f
 		default:
-			return findings{stray: &stray{p, r.Offset}}
+			return findings{stray: r}
 		}
 	}
 	return f

@@ -42,8 +42,9 @@ func Begin(group Group, inputs []Input, pasts map[string]Past) (notes []Note) {
 		if past, hasPast := pasts[in.Topic]; hasPast {
 			note.Start.Exempt = past.Ends
 			note.Start.Hash = hash
-			note.Start.Heartbeats = heartbeatsIn(past, in.Partitions)
-			note.Start.IsDoubtful = hash != Murmur2 || sample.defiesMurmur2(in.Topic, note.Start.Heartbeats)
+			note.Start.IsRescaled = past.IsRescaled
+			note.Heartbeats = heartbeatsIn(past, in.Partitions)
+			note.Start.IsDoubtful = hash != Murmur2 || sample.defiesMurmur2(in.Topic, note.Heartbeats)
 			if hash == "" {
 				note.Keys = sample.trusted(in.Topic)
 			}

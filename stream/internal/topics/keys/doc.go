@@ -12,6 +12,10 @@
 //  2. Once a topic's keys fit one of the [hashes] beyond doubt, the rule adopts that hash for the whole group. For murmur2
 //     and four partitions, that takes 16 keys. From then on, a record is misplaced if the hash chooses another partition.
 //
+// A group with one input needs no agreement between topics, so only a key that is in two partitions is a fault. There, the
+// hash merely tells which keys need no memory. A key that defies it is remembered as an exception, unless the key has been found
+// where the hash puts it. See [InputRule.AllowsExceptions].
+//
 // With a partitioner that isn't among the hashes, the first phase never ends. The rule then checks only the first
 // [rememberedKeys] keys of each topic.
 //
@@ -21,5 +25,10 @@
 //
 // # Samples
 //
-// Deploys and rescales have to decide before any record is processed, so they use a [Sample] or [Oldest] instead.
+// Deploys and rescales have to decide before any record is processed, so they can't use a rule. Each kind of sample answers
+// another question:
+//
+//   - [Sample]: which partitioner should a refused deploy tell the user to declare?
+//   - [Oldest]: do the misplaced keys come from a time when the topic had fewer partitions?
+//   - [Past]: where is the state of an app that has run unchecked? [Begin] turns the answer into a rule's first notes.
 package keys

@@ -35,6 +35,10 @@ type Note struct {
 	Start *Start `json:"start,omitempty"`
 	// Keys are keys that the rule didn't know yet.
 	Keys []Sighting `json:"keys,omitempty"`
+	// Heartbeats are the [Sighting.Key] of unmarked records that were copied to every partition.
+	Heartbeats []uint64 `json:"heartbeats,omitempty"`
+	// Checked is set if a process has read through a backlog, so that no other has to.
+	Checked *Checked `json:"checked,omitempty"`
 	// Stray is set if the note tells other processes to stop.
 	Stray *Stray `json:"stray,omitempty"`
 }
@@ -46,10 +50,17 @@ type Start struct {
 	Exempt []int64 `json:"exempt,omitempty"`
 	// Hash is the hash that the earlier records have proven, or "".
 	Hash Hash `json:"hash,omitempty"`
-	// Heartbeats are the [Sighting.Key] of the earlier records that were copied to every partition.
-	Heartbeats []uint64 `json:"heartbeats,omitempty"`
+	// IsRescaled is set if a rescale has distributed the app's state, so that every key has to follow [Murmur2].
+	IsRescaled bool `json:"rescaled,omitempty"`
 	// IsDoubtful is set if some of the earlier records may not be where [Murmur2] puts them.
 	IsDoubtful bool `json:"doubtful,omitempty"`
+}
+
+// Checked says how far an input is known to have no strays.
+type Checked struct {
+	Group Group `json:"group"`
+	// Offsets has the first unchecked offset of each partition.
+	Offsets []int64 `json:"offsets"`
 }
 
 // Stray names a misplaced record at which a group has stopped.
@@ -68,11 +79,12 @@ type Sighting struct {
 	Fits uint8 `json:"f"`
 }
 
-func idOf(key []byte) uint64 { return xxhash.Sum64(key) }
+// IDOf returns the [Sighting.Key] for a key.
+func IDOf(key []byte) uint64 { return xxhash.Sum64(key) }
 
 // Sight returns the sighting of a key in one of the input's partitions.
 func (in Input) Sight(key []byte, partition int32) Sighting {
-	s := Sighting{Key: idOf(key), Partition: partition}
+	s := Sighting{Key: IDOf(key), Partition: partition}
 	for i := range hashes {
 		if hashes[i].partitionOf(key, in.Partitions) == partition {
 			s.Fits |= 1 << i

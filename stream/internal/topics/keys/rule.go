@@ -6,8 +6,14 @@ import (
 	"github.com/leatlog/leat/internal/plan"
 )
 
-// rememberedKeys is how many keys a rule remembers for each input.
-const rememberedKeys = 256
+const (
+	// rememberedKeys is how many keys a rule remembers for each input while it has no hash.
+	rememberedKeys = 256
+	// rememberedExceptions is how many more it remembers for an input that allows exceptions to the hash.
+	rememberedExceptions = 256
+	// rememberedHeartbeats is how many keys of unmarked heartbeats it remembers for each input.
+	rememberedHeartbeats = 256
+)
 
 // Verdict is what a [Rule] says about a record.
 type Verdict uint8
@@ -30,6 +36,8 @@ type Rule struct {
 	hash *knownHash
 	// places has the partitions of the remembered keys. Once there is a hash, only the keys that defy it remain.
 	places map[uint64]int32
+	// fitting has the remembered keys that fit the hash. They are kept apart, so that a record that fits needs no lookup.
+	fitting map[uint64]bool
 }
 
 // InputRule is the part of a [Rule] that judges one input's records.
@@ -40,13 +48,16 @@ type InputRule struct {
 	// keys are the remembered keys that this input had first.
 	keys     []Sighting
 	evidence evidence
-	// disagrees is set if the input has proven a hash, while another input has too many keys that defy it.
+	// heartbeats are the keys that may be in any partition.
+	heartbeats []uint64
+	// disagrees is set if the input has proven a hash, while another input has filled the rule's memory without proving it. The two
+	// then use different partitioners. A key that isn't remembered may be anywhere in the other input, so it counts as misplaced.
 	disagrees bool
 }
 
 // NewRule computes a group's rule from an app's notes, which must be in the order of the plan topic.
 func NewRule(group Group, notes []Note) *Rule {
-	r := &Rule{group: group, places: map[uint64]int32{}}
+	r := &Rule{group: group, places: map[uint64]int32{}, fitting: map[uint64]bool{}}
 	for _, in := range group.Inputs {
 		r.inputs = append(r.inputs, &InputRule{Input: in, rule: r})
 	}
@@ -62,6 +73,11 @@ func (r *Rule) apply(notes []Note) {
 		if in := r.For(note.Topic); in != nil && in.Input == note.Input {
 			in.begin(note.Start)
 			in.learn(note.Keys)
+			for _, key := range note.Heartbeats {
+				if in.TakesHeartbeats() && !in.IsHeartbeat(key) {
+					in.heartbeats = append(in.heartbeats, key)
+				}
+			}
 		}
 	}
 }
@@ -106,18 +122,32 @@ func (in *InputRule) learn(keys []Sighting) {
 	if len(keys) == 0 {
 		return
 	}
+	if r.hash != nil {
+		in.remember(keys)
+		return
+	}
 	evidence := in.evidence.with(keys)
 	switch hash := evidence.proves(in.Partitions); {
 	case hash == nil:
 		in.evidence = evidence
-		in.keys = append(in.keys, keys...)
-		for _, key := range keys {
-			r.places[key.Key] = key.Partition
-		}
+		in.remember(keys)
 	case slices.ContainsFunc(r.inputs, (*InputRule).isFull):
 		in.disagrees = true
 	default:
 		r.adopt(hash)
+		in.remember(slices.DeleteFunc(keys, func(key Sighting) bool { return !key.fits(hash.position()) }))
+	}
+}
+
+func (in *InputRule) remember(keys []Sighting) {
+	r := in.rule
+	in.keys = append(in.keys, keys...)
+	for _, key := range keys {
+		if r.hash != nil && key.fits(r.hash.position()) {
+			r.fitting[key.Key] = true
+		} else {
+			r.places[key.Key] = key.Partition
+		}
 	}
 }
 
@@ -128,24 +158,58 @@ func (r *Rule) adopt(hash *knownHash) {
 		for _, key := range in.keys {
 			if key.fits(hash.position()) {
 				delete(r.places, key.Key)
+				r.fitting[key.Key] = true
 			}
 		}
 	}
 }
 
+// AllowsExceptions reports whether a key may defy the adopted hash, as long as it stays in one partition. That is so if
+// the key needs to meet neither another topic's records, nor state that a rescale has moved.
+func (in *InputRule) AllowsExceptions() bool {
+	return len(in.rule.inputs) == 1 && !in.rule.group.HasOwn && (in.start == nil || !in.start.IsRescaled)
+}
+
+// room returns how many more keys the rule takes from this input.
+func (in *InputRule) room() int {
+	switch {
+	case in.rule.hash == nil && !in.disagrees:
+		return rememberedKeys - len(in.keys)
+	case in.rule.hash != nil && in.AllowsExceptions():
+		return rememberedKeys + rememberedExceptions - len(in.keys)
+	}
+	return 0
+}
+
 func (in *InputRule) isFull() bool { return len(in.keys) >= rememberedKeys }
+
+// Home returns the partition that the adopted hash chooses for a key. ok is false if there is no hash yet.
+func (in *InputRule) Home(key []byte) (partition int32, ok bool) {
+	if in.rule.hash == nil {
+		return 0, false
+	}
+	return in.rule.hash.partitionOf(key, in.Partitions), true
+}
+
+// Knows reports whether the rule remembers a key's partition.
+func (in *InputRule) Knows(key uint64) bool {
+	_, hasPlace := in.rule.places[key]
+	return hasPlace || in.rule.fitting[key]
+}
+
+// IsHeartbeat reports whether a note has named a key as that of heartbeats.
+func (in *InputRule) IsHeartbeat(key uint64) bool { return slices.Contains(in.heartbeats, key) }
+
+// TakesHeartbeats reports whether the rule would take another heartbeat key from a note.
+func (in *InputRule) TakesHeartbeats() bool { return len(in.heartbeats) < rememberedHeartbeats }
 
 // News returns those of the keys that the rule would take from a note.
 func (in *InputRule) News(keys []Sighting) (news []Sighting) {
-	if in.rule.hash != nil || in.disagrees {
-		return nil
-	}
 	for _, key := range keys {
-		if len(in.keys)+len(news) >= rememberedKeys {
+		if len(news) >= in.room() {
 			break
 		}
-		_, isKnown := in.rule.places[key.Key]
-		if !isKnown && !slices.ContainsFunc(news, func(earlier Sighting) bool { return earlier.Key == key.Key }) {
+		if !in.Knows(key.Key) && !slices.ContainsFunc(news, func(earlier Sighting) bool { return earlier.Key == key.Key }) {
 			news = append(news, key)
 		}
 	}
@@ -176,16 +240,16 @@ func (in *InputRule) Judge(partition int32, r *plan.Record) Verdict {
 func (in *InputRule) judgeKey(partition int32, key []byte) Verdict {
 	r := in.rule
 	if len(r.places) > 0 {
-		if place, isKnown := r.places[idOf(key)]; isKnown {
+		if place, isKnown := r.places[IDOf(key)]; isKnown {
 			return placedIf(place == partition)
 		}
 	}
 	switch {
-	case r.hash != nil:
-		return placedIf(r.hash.partitionOf(key, in.Partitions) == partition)
-	case in.disagrees:
+	case r.hash != nil && r.hash.partitionOf(key, in.Partitions) == partition:
+		return Placed
+	case r.hash != nil && (!in.AllowsExceptions() || r.fitting[IDOf(key)]), in.disagrees:
 		return Misplaced
-	case in.isFull():
+	case in.room() <= 0:
 		return Placed
 	}
 	return Unknown
@@ -202,7 +266,7 @@ func (in *InputRule) isExempt(partition int32, r *plan.Record) bool {
 	if r.Offset < in.FirstChecked(partition) || plan.IsHeartbeat(r.Headers) {
 		return true
 	}
-	return in.start != nil && slices.Contains(in.start.Heartbeats, idOf(r.Key))
+	return len(in.heartbeats) > 0 && in.IsHeartbeat(IDOf(r.Key))
 }
 
 // defiesMurmur2 reports whether the rule has accepted a key in another partition than [Murmur2] chooses. The key may have
@@ -211,7 +275,10 @@ func (r *Rule) defiesMurmur2() bool {
 	if r.hash != nil && r.hash.name != Murmur2 {
 		return true
 	}
-	return slices.ContainsFunc(r.inputs, func(in *InputRule) bool { return slices.ContainsFunc(in.keys, Sighting.defiesMurmur2) })
+	return slices.ContainsFunc(r.inputs, func(in *InputRule) bool {
+		passesUnseen := in.AllowsExceptions() && in.room() <= 0
+		return passesUnseen || slices.ContainsFunc(in.keys, func(key Sighting) bool { return key.defiesMurmur2() && !in.IsHeartbeat(key.Key) })
+	})
 }
 
 // UsesMurmur2 reports whether the input's earlier records, and those that the rule has let pass, are known to be where [Murmur2]

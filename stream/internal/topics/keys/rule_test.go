@@ -162,6 +162,32 @@ func TestProvenHashContradictsAnUnknownOne(t *testing.T) {
 	}
 }
 
+// One key in ten comes from a producer with another partitioner.
+func TestSingleInputStopsOnlyAtASplitKey(t *testing.T) {
+	for _, isRescaled := range []bool{false, true} {
+		c := &checker{group: Group{Inputs: []Input{{"orders", "1", 4}}}}
+		c.add(Begin(c.group, c.group.Inputs, map[string]Past{"orders": {IsRescaled: isRescaled}})...)
+		for i := range 10_000 {
+			partition, isForeign := client.PartitionOf(customer(i), 4), i%10 == 9
+			if isForeign {
+				partition = (partition + 1) % 4
+			}
+			if c.passes("orders", customer(i), partition) == (isForeign && isRescaled) {
+				t.Fatalf("%s is judged wrongly, with isRescaled=%v", customer(i), isRescaled)
+			}
+		}
+		if remembered := len(c.rule.places) + len(c.rule.fitting); remembered > rememberedKeys+rememberedExceptions {
+			t.Errorf("the rule remembers %d keys", remembered)
+		}
+		if c.passes("orders", customer(0), (client.PartitionOf(customer(0), 4)+1)%4) {
+			t.Error("an early key passes in a second partition")
+		}
+		if !isRescaled && c.passes("orders", customer(99), client.PartitionOf(customer(99), 4)) {
+			t.Error("an exception also passes where the hash puts it")
+		}
+	}
+}
+
 func TestEarlierNoteWins(t *testing.T) {
 	c := newChecker(4, nil)
 	rows, orders := c.group.Inputs[0], c.group.Inputs[1]
