@@ -8,7 +8,13 @@ package plan
 type HistoryContext interface {
 	// History returns nil if no record will ever need the table's history.
 	History(HistorySpec) History
+	// NoteTable is called instead of History for a table that would have a history if a join looked it up. The arguments are
+	// those of [HistorySpec].
+	NoteTable(topic string, source int)
 }
+
+// BackdatedMS is how far a row's time may be behind an earlier row of its partition, without counting as backdated.
+const BackdatedMS = 60_000
 
 // HistorySpec describes a table whose rows follow from one input topic, record by record.
 type HistorySpec struct {
@@ -44,9 +50,16 @@ type History interface {
 	// Prepare is called before each source record that is older than Since and can reach the join. If it returns false, the
 	// processor must return without processing the record, and the task will offer the record again.
 	Prepare(time int64) bool
+	// IsBypassed reports whether the last call of Prepare has found that the table's current rows give the answer. The lookup must
+	// then use the table instead of Find or FindBackdated, and call NoteMiss if there is no row.
+	IsBypassed() bool
+	NoteMiss(turn *Turn)
+	// FindBackdated returns the version that was valid at a time, if it is backdated and follows a row from after that time. Whether
+	// the table has processed such a version depends on when the record arrives. The other details are as for Find.
+	FindBackdated(key []byte, time int64, turn *Turn) (Version, bool, error)
 	// Find returns the version of an encoded key that was valid at a time, or else the key's first row. If there is neither, the
 	// version is a removal. Its Value is valid until the next call. turn belongs to the record that needs the row.
 	//
-	// Find returns false if the table's current rows already give the answer.
+	// Find returns false if the task hasn't read the history. The table's current rows then give the answer.
 	Find(key []byte, time int64, turn *Turn) (Version, bool, error)
 }

@@ -15,7 +15,7 @@ import (
 var _ worker.HistoryCluster = (*engine)(nil)
 
 // firstRead implements task.Shared.Replayed.
-func (e *engine) firstRead(topic string, partition int32) (checkpoint.FirstRead, bool) {
+func (e *engine) firstRead(topic, via string, partition int32) (checkpoint.FirstRead, bool) {
 	var commits []checkpoint.Commit
 	hasRead := false
 	for p, commit := range e.deployed.committed {
@@ -24,7 +24,7 @@ func (e *engine) firstRead(topic string, partition int32) (checkpoint.FirstRead,
 			commits = append(commits, commit)
 		}
 	}
-	return checkpoint.FirstReadIn(commits, topic), hasRead
+	return checkpoint.FirstReadIn(commits, topic, via), hasRead
 }
 
 func (e *engine) ListOffsets(ctx context.Context, partitions []client.Partition, which int64) (map[client.Partition]int64, error) {

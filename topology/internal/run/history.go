@@ -33,7 +33,7 @@ type VersionWriter func(add func(key []byte, v plan.Version)) any
 // OpenHistory returns the history of a table that is being compiled, or nil if no lookup will use one.
 func (i *Instance) OpenHistory(table *graph.Node, write VersionWriter) *History {
 	ctx, readsHistories := i.Ctx.(plan.HistoryContext)
-	if !readsHistories || !table.Joined || i.Graph.Nodes[table.Origin].TTL.Wall {
+	if !readsHistories || i.Graph.Nodes[table.Origin].TTL.Wall {
 		return nil
 	}
 	path := pathOfRows(i.Graph, table)
@@ -46,7 +46,7 @@ func (i *Instance) OpenHistory(table *graph.Node, write VersionWriter) *History 
 		IsVersioned: table.Store.Kind == state.Versioned, LoadFirst: path[0].LoadFirst,
 	}
 	for _, join := range i.Graph.At(i.part.Nodes) {
-		if !h.serves(join, path[0]) {
+		if !table.Joined || !h.serves(join, path[0]) {
 			continue
 		}
 		h.joins = append(h.joins, join.ID)
@@ -58,6 +58,7 @@ func (i *Instance) OpenHistory(table *graph.Node, write VersionWriter) *History 
 		}
 	}
 	if len(h.joins) == 0 {
+		ctx.NoteTable(spec.Topic, spec.Source)
 		return nil
 	}
 	spec.Extract = newExtractor(i, path, write).extract

@@ -15,14 +15,32 @@ import (
 type FirstRead struct {
 	// Topic is the table's input topic.
 	Topic NameSum
-	// Since is the time at which the task first read the topic. If it is 0, no record is old.
+	// Via is the repartition topic through which the rows reach the task, or 0 if the task reads Topic itself. Each copy of a table
+	// has its own FirstRead, so a copy that a deploy adds doesn't change the past of the others.
+	Via NameSum
+	// Since is the time at which the task first read the rows, or [BeforeAllRecords].
 	Since int64
 	// Misses has an entry for each horizon at which old records have found no row.
-	Misses []Misses
+	Misses []MissedSpan
 }
 
-// Misses describes the old records that have found no row below a horizon.
-type Misses struct {
+// BeforeAllRecords is the value of [FirstRead.Since] at which no record is old.
+const BeforeAllRecords = 0
+
+// NewFirstRead returns a FirstRead for which no record is old. via is the name for [FirstRead.Via], or "".
+func NewFirstRead(topic, via string) FirstRead {
+	f := FirstRead{Topic: SumOf(topic), Since: BeforeAllRecords}
+	if via != "" {
+		f.Via = SumOf(via)
+	}
+	return f
+}
+
+// ID combines Topic and Via.
+func (f *FirstRead) ID() int64 { return int64(f.Via)<<32 | int64(f.Topic) }
+
+// MissedSpan describes the old records that have found no row below a horizon.
+type MissedSpan struct {
 	// From is the least time of the records' turns, and Last the latest turn. Last has no rank, because a replay has its own ranks.
 	From    int64
 	Last    plan.Turn
@@ -63,13 +81,13 @@ func withoutRank(t *plan.Turn) plan.Turn {
 	return plan.Turn{Time: t.Time, Partition: t.Partition, Offset: t.Offset}
 }
 
-func (m *Misses) covers(turn *plan.Turn) bool {
+func (m *MissedSpan) covers(turn *plan.Turn) bool {
 	own := withoutRank(turn)
 	return m.From <= own.Time && own.Compare(&m.Last) <= 0
 }
 
 // extend makes m cover the records of other too.
-func (m *Misses) extend(other Misses) {
+func (m *MissedSpan) extend(other MissedSpan) {
 	m.From = min(m.From, other.From)
 	if other.Last.Compare(&m.Last) > 0 {
 		m.Last = other.Last
@@ -92,7 +110,7 @@ func (f *FirstRead) HorizonAt(turn *plan.Turn) (least Horizon, found bool) {
 // If the list is full, two neighbors are merged, and keep the later horizon. A replay may then find a row that the task has
 // missed, but it won't miss one for that reason.
 func (f *FirstRead) NoteMiss(turn *plan.Turn, horizon Horizon) {
-	miss := Misses{From: turn.Time, Last: withoutRank(turn), Horizon: horizon}
+	miss := MissedSpan{From: turn.Time, Last: withoutRank(turn), Horizon: horizon}
 	if n := len(f.Misses); n > 0 && f.Misses[n-1].Horizon.compare(horizon) == 0 {
 		f.Misses[n-1].extend(miss)
 		return
@@ -112,22 +130,27 @@ func (f *FirstRead) NoteMiss(turn *plan.Turn, horizon Horizon) {
 	f.Misses = slices.Delete(f.Misses, closest, closest+1)
 }
 
-// FirstReadIn combines what the tasks of one partition have committed about a topic. Several tasks can have a copy of the table.
-func FirstReadIn(commits []Commit, topic string) FirstRead {
-	all := FirstRead{Topic: SumOf(topic)}
+// FirstReadIn returns what the tasks of one partition have committed about the rows that come from a topic through via, see
+// [NewFirstRead]. If the app has no such copy of the table, the result combines the table's other FirstReads.
+func FirstReadIn(commits []Commit, topic, via string) FirstRead {
+	wanted := NewFirstRead(topic, via)
+	var reads []FirstRead
 	for _, c := range commits {
-		for _, f := range c.Checkpoint.Task.Promises.FirstReads() {
-			if f.Topic == all.Topic {
-				all.Since = max(all.Since, f.Since)
-				all.Misses = append(all.Misses, f.Misses...)
-			}
+		reads = append(reads, c.Checkpoint.Task.Promises.FirstReads()...)
+	}
+	isWanted := func(f FirstRead) bool { return f.ID() == wanted.ID() }
+	isOtherCopy := via != "" && !slices.ContainsFunc(reads, isWanted)
+	for _, f := range reads {
+		if isWanted(f) || (isOtherCopy && f.Topic == wanted.Topic) {
+			wanted.Since = max(wanted.Since, f.Since)
+			wanted.Misses = append(wanted.Misses, f.Misses...)
 		}
 	}
-	return all
+	return wanted
 }
 
 // Leat 0.3 refuses a checkpoint with an unknown field, but ignores unknown entries in [Task.Promises]. So a FirstRead is stored
-// as such entries, each with two numbers: one for the topic and Since, followed by three for each of its Misses. Unlike
+// as such entries, each with two numbers: one for the ID and Since, followed by three for each of its Misses. Unlike
 // watermarks, these entries are valid whatever the grace periods are.
 var (
 	firstReadEntry = SumOf("@first-read")
@@ -146,7 +169,7 @@ func (p Promise) isOfFirstRead() bool { return p.Topic == firstReadEntry || p.To
 func (p Promises) WithFirstReads(reads []FirstRead) Promises {
 	var all Promises
 	for _, f := range reads {
-		all = append(all, entry(firstReadEntry, int64(f.Topic), f.Since))
+		all = append(all, entry(firstReadEntry, f.ID(), f.Since))
 		for _, m := range f.Misses {
 			all = append(all,
 				entry(missesEntry, m.From, m.Last.Time),
@@ -171,12 +194,13 @@ func (p Promises) FirstReads() (reads []FirstRead) {
 		if head.Topic != firstReadEntry {
 			continue
 		}
-		f := FirstRead{Topic: NameSum(head.Watermark.Time), Since: head.Watermark.Due}
+		id := head.Watermark.Time
+		f := FirstRead{Topic: NameSum(id), Via: NameSum(id >> 32), Since: head.Watermark.Due}
 		for ; len(p) >= entriesPerMisses && !slices.ContainsFunc(p[:entriesPerMisses], lacksMisses); p = p[entriesPerMisses:] {
 			times := p[0].Watermark
 			place := p[1].Watermark
 			horizon := p[2].Watermark
-			f.Misses = append(f.Misses, Misses{
+			f.Misses = append(f.Misses, MissedSpan{
 				From:    times.Time,
 				Last:    plan.Turn{Time: times.Due, Partition: int32(place.Time), Offset: place.Due},
 				Horizon: Horizon{Time: horizon.Time, End: horizon.Due},

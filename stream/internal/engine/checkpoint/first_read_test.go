@@ -11,7 +11,7 @@ func TestFirstReadsAreStoredAmongThePromises(t *testing.T) {
 	prices := FirstRead{Topic: SumOf("prices"), Since: 1000}
 	prices.NoteMiss(&plan.Turn{Time: 10, Partition: plan.HandedOver}, Horizon{Time: plan.NoTime})
 	prices.NoteMiss(&plan.Turn{Time: 20, Partition: 3, Offset: 7}, Horizon{Time: 900, End: 5})
-	want := []FirstRead{prices, {Topic: SumOf("customers"), Since: 2000}}
+	want := []FirstRead{prices, {Topic: SumOf("customers"), Via: 1 << 31, Since: 2000}}
 	c := Initial()
 	c.Task.Promises = Promises{}.With("out", plan.Watermark{Time: 5}).WithFirstReads(want[1:]).WithFirstReads(want)
 
@@ -25,9 +25,23 @@ func TestFirstReadsAreStoredAmongThePromises(t *testing.T) {
 	heir := Initial().AsParent([]Checkpoint{{Task: Task{Commits: 1, Promises: c.Task.Promises}}})
 	moved := c.Translate(0, Copy{Offset: func(_ int32, offset int64) int64 { return offset }})
 	for _, c := range []Checkpoint{heir, moved} {
-		f := FirstReadIn([]Commit{{Checkpoint: c}}, "prices")
+		f := FirstReadIn([]Commit{{Checkpoint: c}}, "prices", "")
 		if got, _ := f.HorizonAt(&plan.Turn{Time: 20}); f.Since != 1000 || got != (Horizon{Time: 900, End: UnknownEnd}) {
 			t.Errorf("with other offsets, it is %+v", f)
+		}
+	}
+}
+
+func TestEachCopyOfATableHasItsOwnFirstRead(t *testing.T) {
+	commitOf := func(via string, since int64) Commit {
+		f := NewFirstRead("prices", via)
+		f.Since = since
+		return Commit{Checkpoint: Checkpoint{Task: Task{Promises: Promises{}.WithFirstReads([]FirstRead{f})}}}
+	}
+	commits := []Commit{commitOf("upgraded", BeforeAllRecords), commitOf("added", 2000)}
+	for via, want := range map[string]int64{"": BeforeAllRecords, "upgraded": BeforeAllRecords, "added": 2000, "renamed": 2000} {
+		if got := FirstReadIn(commits, "prices", via).Since; got != want {
+			t.Errorf("through %q, the first read is %d, want %d", via, got, want)
 		}
 	}
 }

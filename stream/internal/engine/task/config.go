@@ -33,8 +33,8 @@ type Shared struct {
 	// returns 0, no record counts as older than that.
 	FirstRead func() int64
 	// Replayed returns what the deployed app has committed about a table's topic, or false if the app hasn't read the topic. It
-	// is nil outside a replay.
-	Replayed func(topic string, partition int32) (checkpoint.FirstRead, bool)
+	// is nil outside a replay. For via, see [checkpoint.NewFirstRead].
+	Replayed func(topic, via string, partition int32) (checkpoint.FirstRead, bool)
 	// Replay is set if the input is recorded, see [plan.Context].
 	Replay bool
 	// Testing is set by package streamtest, see [plan.Context].

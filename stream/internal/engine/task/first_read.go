@@ -14,8 +14,10 @@ import (
 //	the task                                           its checkpoint.FirstRead
 //	has committed one                                  that one
 //	has never read the table, as in a new or reset app a new one, from now
-//	has read the table without one, as in Leat 0.3     none, so that its results stay as they were
+//	has read the table without one, as in Leat 0.3     checkpoint.BeforeAllRecords, so that its results stay as they were
 //	rebuilds or replays what the app has read          the app's
+//
+// A table that no join looks up has a FirstRead too. Otherwise, it would seem to be from Leat 0.3 when a deploy adds a join.
 
 // importPatienceMS is how old a live record may be when it reaches the task after the first row of an empty table.
 const importPatienceMS = 60_000
@@ -31,10 +33,10 @@ type committedFirstRead struct {
 func (hs *histories) noteCommit(saved *checkpoint.Task) {
 	for _, f := range saved.Promises.FirstReads() {
 		if hs.committed == nil {
-			hs.committed = map[checkpoint.NameSum]committedFirstRead{}
+			hs.committed = map[int64]committedFirstRead{}
 		}
-		if saved.Commits >= hs.committed[f.Topic].commits {
-			hs.committed[f.Topic] = committedFirstRead{f, saved.Commits}
+		if saved.Commits >= hs.committed[f.ID()].commits {
+			hs.committed[f.ID()] = committedFirstRead{f, saved.Commits}
 		}
 	}
 }
@@ -42,8 +44,8 @@ func (hs *histories) noteCommit(saved *checkpoint.Task) {
 // rewind returns to the last commit.
 func (hs *histories) rewind() {
 	hs.own = nil
-	for _, topic := range slices.Sorted(maps.Keys(hs.committed)) {
-		f := hs.committed[topic].FirstRead
+	for _, id := range slices.Sorted(maps.Keys(hs.committed)) {
+		f := hs.committed[id].FirstRead
 		f.Misses = slices.Clone(f.Misses)
 		hs.own = append(hs.own, &f)
 	}
@@ -69,36 +71,48 @@ func (hs *histories) followCut(cut *Cut) {
 	}
 }
 
-// firstReadOf returns the FirstRead for a history. isServed is set if it belongs to the serving program.
-func (t *Task) firstReadOf(h *history) (f *checkpoint.FirstRead, isServed bool) {
-	if served, isServed := t.servedFirstRead(h.spec.Topic); isServed {
+// NoteTable implements plan.HistoryContext.
+func (c taskContext) NoteTable(topic string, source int) {
+	if t := c.t; t.cfg.FirstRead != nil && t.sources[source].exists {
+		t.firstReadOf(topic, t.sources[source])
+	}
+}
+
+// firstReadOf returns the FirstRead for the rows that a source delivers from an input topic, and makes it part of the next commit
+// if it is new. isServed is set if it belongs to the serving program.
+func (t *Task) firstReadOf(topic string, rows *source) (f *checkpoint.FirstRead, isServed bool) {
+	var via string
+	if rows.spec.Internal {
+		via = rows.spec.Name
+	}
+	if served, isServed := t.servedFirstRead(topic, via); isServed {
 		return &served, true
 	}
 	hs := &t.histories
-	topic := checkpoint.SumOf(h.spec.Topic)
-	if i := slices.IndexFunc(hs.own, func(f *checkpoint.FirstRead) bool { return f.Topic == topic }); i >= 0 {
+	f = new(checkpoint.NewFirstRead(topic, via))
+	if i := slices.IndexFunc(hs.own, func(own *checkpoint.FirstRead) bool { return own.ID() == f.ID() }); i >= 0 {
 		return hs.own[i], false
 	}
-	f = &checkpoint.FirstRead{Topic: topic}
-	if saved := &h.source.committed.Task; saved.Commits > 0 || saved.StreamTime != plan.NoTime {
-		return f, false
+	now := t.cfg.FirstRead()
+	saved := &rows.committed.Task
+	hasRead := saved.Commits > 0 || saved.StreamTime != plan.NoTime
+	if !hasRead {
+		f.Since = now
 	}
-	f.Since = t.cfg.FirstRead()
-	if f.Since == 0 {
-		return f, false
+	// A copy commits even BeforeAllRecords, because checkpoint.FirstReadIn would otherwise give it another copy's time.
+	if now != checkpoint.BeforeAllRecords && (!hasRead || via != "") {
+		hs.own = append(hs.own, f)
+		t.markDirty()
 	}
-	f.Misses = t.missesBeforeDeploy(h.source)
-	hs.own = append(hs.own, f)
-	t.markDirty()
 	return f, false
 }
 
 // servedFirstRead returns false unless the task repeats the work of a program that has read a topic.
-func (t *Task) servedFirstRead(topic string) (checkpoint.FirstRead, bool) {
+func (t *Task) servedFirstRead(topic, via string) (checkpoint.FirstRead, bool) {
 	partition := t.cfg.ID.Partition
 	switch cut := t.histories.cut; {
 	case t.cfg.Replayed != nil:
-		return t.cfg.Replayed(topic, partition)
+		return t.cfg.Replayed(topic, via, partition)
 	case t.cfg.Cut == nil:
 		return checkpoint.FirstRead{}, false
 	case cut == nil, slices.Contains(cut.CurrentRows, topic):
@@ -106,13 +120,28 @@ func (t *Task) servedFirstRead(topic string) (checkpoint.FirstRead, bool) {
 	case slices.Contains(cut.NewInputs, topic):
 		return checkpoint.FirstRead{}, false
 	default:
-		return checkpoint.FirstReadIn(cut.Served[partition], topic), true
+		return checkpoint.FirstReadIn(cut.Served[partition], topic, via), true
 	}
+}
+
+// hasGainedTable reports whether the task has given the table a first read, and has yet to commit it.
+func (h *history) hasGainedTable() bool {
+	_, isCommitted := h.host.histories.committed[h.firstRead.ID()]
+	return !h.isServed && !isCommitted && h.Since() != checkpoint.BeforeAllRecords
+}
+
+// tableHorizon returns the horizon of a table that has processed its partition up to an offset. latestRow ignores the rows that
+// were loaded first, which have the time 0 in a history.
+func tableHorizon(latestRow, end int64) checkpoint.Horizon {
+	if end > 0 {
+		latestRow = max(latestRow, 0)
+	}
+	return checkpoint.Horizon{Time: latestRow, End: end}
 }
 
 // missesBeforeDeploy describes the records that the deploy's rebuild has joined with a table that the task has just gained. They
 // can only have found the rows that the rebuild had read.
-func (t *Task) missesBeforeDeploy(table *source) []checkpoint.Misses {
+func (t *Task) missesBeforeDeploy(table *source) []checkpoint.MissedSpan {
 	reached := int64(plan.NoTime)
 	for _, s := range t.merge.sources {
 		reached = max(reached, s.rebuiltTurn.Time)
@@ -120,21 +149,29 @@ func (t *Task) missesBeforeDeploy(table *source) []checkpoint.Misses {
 	if reached == plan.NoTime {
 		return nil
 	}
-	horizon := checkpoint.Horizon{Time: table.rebuiltTurn.Time, End: table.start}
+	horizon := tableHorizon(table.rebuiltTurn.Time, table.start)
 	if table.spec.Internal {
 		horizon.End = checkpoint.UnknownEnd
 	}
-	return []checkpoint.Misses{{Last: plan.Turn{Time: reached, Partition: math.MaxInt32}, Horizon: horizon}}
+	return []checkpoint.MissedSpan{{Last: plan.Turn{Time: reached, Partition: math.MaxInt32}, Horizon: horizon}}
 }
 
 // noteFirstRows is called when the first rows of the table arrive.
 //
 // Suppose that the app is started on Monday, on empty topics, and that the import follows on Wednesday. Tuesday's orders are then
 // part of the import, so Since moves to Wednesday. That changes no earlier result as long as the task has seen no time after Monday.
-func (h *history) noteFirstRows() {
+// If the app was down on Wednesday, the first record's timestamp tells when the import began.
+func (h *history) noteFirstRows(first *plan.Record) {
 	t := h.host
-	waited := t.cfg.WallTime() - h.source.buffer.emptySince
-	if !h.isServed && waited > importPatienceMS && t.time.streamTime < h.Since() {
-		h.firstRead.Since = max(h.Since(), t.cfg.FirstRead()-importPatienceMS)
+	if h.isServed || t.time.streamTime >= h.Since() {
+		return
 	}
+	arrived := t.cfg.FirstRead()
+	if hasWaited := t.cfg.WallTime()-h.source.buffer.emptySince > importPatienceMS; !hasWaited {
+		if h.source.spec.Internal { // the record may be a watermark
+			return
+		}
+		arrived = min(arrived, first.Timestamp)
+	}
+	h.firstRead.Since = max(h.Since(), arrived-importPatienceMS)
 }

@@ -20,8 +20,8 @@ import (
 // table itself, and everything else that reads it, still gets each row at its turn.
 //
 // A lookup can't wait halfway through the operators. So before an old record runs, the task pauses, and reads the history up to
-// an end that it has looked up after fetching that record. One such pause covers all records fetched so far. It isn't needed if
-// the table has no row that is later than the record, which is the usual case for a backlog.
+// an end that it has looked up after fetching that record. One such pause covers all records fetched so far, and a second of
+// the backlog that was already waiting. It isn't needed if the table has no row that is later than the record.
 //
 // The history has no changelog, because the topic can restore it. What the topic can't tell is in [checkpoint.FirstRead].
 
@@ -51,6 +51,9 @@ const (
 // keepHistoryMS is how long a task keeps a history that no record needs.
 const keepHistoryMS = 60 * 60 * 1000
 
+// backlogPauseMS is how long one pause covers a backlog. A row that is imported meanwhile can be missed for that long.
+const backlogPauseMS = 1000
+
 // history implements [plan.History]. It survives a Rewind.
 type history struct {
 	spec plan.HistorySpec
@@ -61,8 +64,11 @@ type history struct {
 	versions versionIndex
 	isLoaded bool
 
-	// isAwaited is set while the task pauses to read the history. isCurrent is set if the task has fetched no record since.
+	// isAwaited is set while the task pauses to read the history. isCurrent is set while the last pause covers all fetched records.
 	isAwaited, isCurrent bool
+	// pausedAt is the wall time at which the last pause began, and backlog has the end offsets that were then known, by source.
+	pausedAt int64
+	backlog  map[*source]int64
 	// isBypassed is set if the last call of Prepare has found that the table has the answer.
 	isBypassed bool
 	// latestRow is the greatest event time that the table has processed since the task was opened. The partition time may be earlier,
@@ -84,7 +90,7 @@ type histories struct {
 	all []*history
 	// own has the task's FirstReads for the next commit, and committed those of the last one.
 	own       []*checkpoint.FirstRead
-	committed map[checkpoint.NameSum]committedFirstRead
+	committed map[int64]committedFirstRead
 	// cut is the latest cut of a rebuild, or nil.
 	cut *Cut
 }
@@ -103,7 +109,7 @@ func (c taskContext) History(spec plan.HistorySpec) plan.History {
 	h := &history{spec: spec, source: t.sources[spec.Source], latestRow: plan.NoTime, host: t}
 	h.knowsAllRows = h.source.start == 0
 	h.start()
-	if h.Since() == 0 && t.cfg.Cut == nil { // a rebuild may not know its cut yet
+	if h.Since() == checkpoint.BeforeAllRecords && t.cfg.Cut == nil { // a rebuild may not know its cut yet
 		return nil
 	}
 	h.log = t.cfg.OpenHistory(spec.Table, spec.Topic)
@@ -113,7 +119,10 @@ func (c taskContext) History(spec plan.HistorySpec) plan.History {
 
 // start prepares the history for operators that continue from the task's last commit.
 func (h *history) start() {
-	h.firstRead, h.isServed = h.host.firstReadOf(h)
+	h.firstRead, h.isServed = h.host.firstReadOf(h.spec.Topic, h.source)
+	if h.hasGainedTable() && h.firstRead.Misses == nil {
+		h.firstRead.Misses = h.host.missesBeforeDeploy(h.source)
+	}
 	reached := h.host.time.streamTime
 	mayHoldOldRecords := h.spec.HoldsRecords && reached != plan.NoTime && reached < h.Since()
 	if mayHoldOldRecords && !h.isLoaded {
@@ -138,10 +147,35 @@ func (h *history) Prepare(time int64) bool {
 	if h.isCurrent {
 		return true
 	}
-	h.isAwaited = true
+	if !h.isAwaited {
+		h.pause()
+	}
 	t.effort.needsChunk = true
 	t.failures.postponeIsolated()
 	return false
+}
+
+// pause makes the task read the history up to the topic's current end.
+func (h *history) pause() {
+	t := h.host
+	h.isAwaited = true
+	h.pausedAt = t.cfg.WallTime()
+	h.backlog = map[*source]int64{}
+	inputs := t.cfg.Progress().Inputs
+	for i := range min(len(inputs), len(t.sources)) {
+		if end, isKnown := t.sources[i].endIn(&inputs[i]); isKnown {
+			h.backlog[t.sources[i]] = end
+		}
+	}
+}
+
+// covers reports whether the last pause is recent, and a source's record was written before it.
+func (h *history) covers(s *source, offset int64) bool {
+	end := h.backlog[s]
+	if s == h.source && !h.isScattered() {
+		end = h.log.End(s.number)
+	}
+	return offset < end && !s.inherits() && h.host.cfg.WallTime()-h.pausedAt < backlogPauseMS
 }
 
 // tableHasNothingAfter reports whether the table has processed its whole partition, and has seen no time after the current
@@ -157,12 +191,29 @@ func (h *history) tableHasNothingAfter(time int64) bool {
 	return h.knowsAllRows && !h.source.hasHead() && max(h.latestRow, in.greatestSeen()) <= time
 }
 
+// IsBypassed implements plan.History.
+func (h *history) IsBypassed() bool { return h.isBypassed }
+
+// NoteMiss implements plan.History.
+func (h *history) NoteMiss(turn *plan.Turn) {
+	h.firstRead.NoteMiss(turn, tableHorizon(h.latestRow, h.source.buffer.offset()))
+}
+
+// FindBackdated implements plan.History.
+func (h *history) FindBackdated(key []byte, time int64, turn *plan.Turn) (plan.Version, bool, error) {
+	if !h.isLoaded || !h.versions.mayBeWaitingAt(time) {
+		return plan.Version{}, false, nil
+	}
+	horizon, isLimited := h.firstRead.HorizonAt(turn)
+	v, found, err := h.versions.lastUpTo(key, time, func(v *indexedVersion) bool {
+		return !h.isServed || !isLimited || horizon.Includes(v.Time, h.ownOffset(v))
+	})
+	return v.Version, found && time < v.waitsUntil, err
+}
+
 // Find implements plan.History.
 func (h *history) Find(key []byte, time int64, turn *plan.Turn) (plan.Version, bool, error) {
-	if h.isBypassed {
-		h.firstRead.NoteMiss(turn, checkpoint.Horizon{Time: h.latestRow, End: h.source.buffer.offset()})
-	}
-	if h.isBypassed || !h.isLoaded {
+	if !h.isLoaded {
 		return plan.Version{}, false, nil
 	}
 	horizon, isLimited := h.firstRead.HorizonAt(turn)
@@ -245,13 +296,17 @@ func (h *history) add(partition int32, records []plan.Record) error {
 		isLoadedFirst := wasLoaded(r) || plan.IsSnapshot(r.Headers)
 		var nth uint32
 		err := h.spec.Extract(r, func(key []byte, v plan.Version) {
+			reached := h.versions.reached[partition]
+			var waitsUntil int64
 			switch {
 			case isLoadedFirst:
 				v.Time = 0
 			case v.Removed && !h.spec.IsVersioned: // as in the table, a tombstone removes all earlier rows of its key
-				v.Time = max(v.Time, h.versions.reached[partition])
+				v.Time = max(v.Time, reached)
+			case reached-v.Time > plan.BackdatedMS:
+				waitsUntil = reached
 			}
-			h.versions.add(key, indexedVersion{Version: v, partition: partition, offset: r.Offset}, nth)
+			h.versions.add(key, indexedVersion{Version: v, partition: partition, offset: r.Offset, waitsUntil: waitsUntil}, nth)
 			nth++
 		})
 		if err != nil {
@@ -324,9 +379,9 @@ func (hs *histories) noteChunk(s *source, records []plan.Record) {
 		return
 	}
 	for _, h := range hs.all {
-		h.isCurrent = false
+		h.isCurrent = h.isCurrent && h.covers(s, records[len(records)-1].Offset)
 		if s == h.source && s.buffer.end == 0 {
-			h.noteFirstRows()
+			h.noteFirstRows(&records[0])
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 // versionIndex keeps the versions of a [history] in a store, sorted by key, event time and position:
 //
 //	key     | statekey.VersionKey | partition (4) | offset (8) | number within the record (4) |
-//	value   | statekey.ValueVersion (1) | row (n) |   or   | statekey.RemovedVersion (1) |
+//	value   | statekey.ValueVersion or RemovedVersion (1) | waitsUntil (varint) | row (n), unless it is removed |
 //
 // Adding a record again changes nothing. The store never outlives its process, so the layout can change freely.
 type versionIndex struct {
@@ -22,6 +22,9 @@ type versionIndex struct {
 	greatestTime int64
 	// reached has the greatest time in each partition.
 	reached map[int32]int64
+	// waitingFrom and waitingUntil enclose the times at which any backdated version waits.
+	waitingFrom, waitingUntil int64
+
 	pending state.Batch
 	// low, high and row are scratch buffers.
 	low, high, row []byte
@@ -32,6 +35,8 @@ type indexedVersion struct {
 	plan.Version
 	partition int32
 	offset    int64
+	// waitsUntil is 0 unless the version is backdated. It is then the latest time before it in its partition.
+	waitsUntil int64
 }
 
 // versionSuffix is the length of the time and the position at the end of a key.
@@ -42,6 +47,7 @@ func (x *versionIndex) open(store state.Engine) {
 	if x.store == nil {
 		x.store = store
 		x.greatestTime = plan.NoTime
+		x.waitingFrom = math.MaxInt64
 		x.reached = map[int32]int64{}
 	}
 }
@@ -52,11 +58,16 @@ func (x *versionIndex) add(key []byte, v indexedVersion, nth uint32) {
 	x.low = binary.BigEndian.AppendUint32(x.low, uint32(v.partition))
 	x.low = binary.BigEndian.AppendUint64(x.low, uint64(v.offset))
 	x.low = binary.BigEndian.AppendUint32(x.low, nth)
-	x.row = append(x.row[:0], statekey.RemovedVersion)
+	x.row = binary.AppendVarint(append(x.row[:0], statekey.RemovedVersion), v.waitsUntil)
 	if !v.Removed {
-		x.row = append(append(x.row[:0], statekey.ValueVersion), v.Value...)
+		x.row[0] = statekey.ValueVersion
+		x.row = append(x.row, v.Value...)
 	}
 	x.pending.Put(x.low, x.row)
+	if v.waitsUntil > 0 {
+		x.waitingFrom = min(x.waitingFrom, v.Time)
+		x.waitingUntil = max(x.waitingUntil, v.waitsUntil)
+	}
 	x.greatestTime = max(x.greatestTime, v.Time)
 	x.reached[v.partition] = max(x.reached[v.partition], v.Time)
 }
@@ -67,10 +78,20 @@ func (x *versionIndex) flush() error {
 	return err
 }
 
+// mayBeWaitingAt reports whether any backdated version may be valid at a time, but come after it in the table's order.
+func (x *versionIndex) mayBeWaitingAt(time int64) bool {
+	return x.waitingFrom <= time && time < x.waitingUntil
+}
+
+// lastUpTo returns a key's last visible version up to a time.
+func (x *versionIndex) lastUpTo(key []byte, time int64, isVisible func(*indexedVersion) bool) (indexedVersion, bool, error) {
+	return x.scan(key, 0, time+1, true, isVisible)
+}
+
 // find returns a key's last visible version up to a time, or else its first visible row. If there is neither, it returns a
 // removal and false. The version's value is valid until the next call.
 func (x *versionIndex) find(key []byte, time int64, isVisible func(*indexedVersion) bool) (indexedVersion, bool, error) {
-	v, found, err := x.scan(key, 0, time+1, true, isVisible)
+	v, found, err := x.lastUpTo(key, time, isVisible)
 	if found || err != nil {
 		return v, found, err
 	}
@@ -83,7 +104,8 @@ func (x *versionIndex) scan(key []byte, from, until int64, reverse bool, suits f
 	x.high = statekey.VersionKey(x.high[:0], key, until)
 	isDamaged := false
 	err = x.store.Scan(x.low, x.high, reverse, func(stored, row []byte) bool {
-		isDamaged = len(stored) < versionSuffix || len(row) == 0
+		waitsUntil, size := binary.Varint(row[min(1, len(row)):])
+		isDamaged = len(stored) < versionSuffix || size <= 0
 		if isDamaged {
 			return false
 		}
@@ -91,10 +113,11 @@ func (x *versionIndex) scan(key []byte, from, until int64, reverse bool, suits f
 		v.Time = int64(binary.BigEndian.Uint64(suffix))
 		v.partition = int32(binary.BigEndian.Uint32(suffix[8:]))
 		v.offset = int64(binary.BigEndian.Uint64(suffix[12:]))
+		v.waitsUntil = waitsUntil
 		v.Removed = row[0] == statekey.RemovedVersion
 		found = suits(&v)
 		if found {
-			x.row = append(x.row[:0], row[1:]...)
+			x.row = append(x.row[:0], row[1+size:]...)
 			v.Value = x.row
 		}
 		return !found

@@ -61,6 +61,9 @@ type Cluster struct {
 	upstream upstream
 	// newPartitions returns the partition count for an input or output that a deploy adds.
 	newPartitions func(topic string) int32
+
+	// OffsetLookups counts the calls of [Host.ListOffsets].
+	OffsetLookups int
 }
 
 // New returns a cluster with the plan's changelogs and the topics in partitions, all empty. partitions maps topic

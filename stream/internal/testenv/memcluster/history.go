@@ -9,6 +9,7 @@ import (
 
 // ListOffsets implements [worker.HistoryCluster].
 func (h *Host) ListOffsets(_ context.Context, partitions []client.Partition, which int64) (map[client.Partition]int64, error) {
+	h.cluster.OffsetLookups++
 	offsets := map[client.Partition]int64{}
 	for _, p := range partitions {
 		if which == client.LatestOffset {

@@ -6,7 +6,14 @@ import (
 )
 
 // A record from before the app first read a table is old, see [Step.FirstRead]. Unless the table's current row is at least as old,
-// the record finds the row that the table's topic has for its time, or else its key's first row.
+// the record finds the row that the table's topic has for its time, or else its key's first row. It also finds a
+// backdated row that is valid at its time, but follows a later row in its partition.
+
+// pastRow is a record that reaches a table. If it is over a minute older than an earlier one, waitsUntil is the latest such time.
+type pastRow struct {
+	Record
+	waitsUntil int64
+}
 
 // withHistories returns a copy of the program in which the tables have their histories.
 func withHistories(p Program, input []Event) Program {
@@ -33,7 +40,7 @@ func (p Program) sourceOfRows(table int) (int, bool) {
 }
 
 // versionsOf returns the records that reach a table, by time.
-func (p Program) versionsOf(table, source int, input []Event) (versions []Record) {
+func (p Program) versionsOf(table, source int, input []Event) (versions []pastRow) {
 	events := slices.DeleteFunc(slices.Clone(input), func(e Event) bool { return e.Source != source })
 	slices.SortStableFunc(events, func(a, b Event) int { return cmp.Compare(a.Partition, b.Partition) })
 	m := newMachine(p)
@@ -46,6 +53,7 @@ func (p Program) versionsOf(table, source int, input []Event) (versions []Record
 	reached := map[int32]int64{}
 	for _, e := range events {
 		m.nodes[table].receive = func(_ int, r Record) {
+			var waitsUntil int64
 			switch {
 			case r.Key == "":
 				return
@@ -53,13 +61,15 @@ func (p Program) versionsOf(table, source int, input []Event) (versions []Record
 				r.Time = 0
 			case r.Value == "" && p[table].Op == ToTable: // it removes all earlier rows of its key
 				r.Time = max(r.Time, reached[e.Partition])
+			case reached[e.Partition]-r.Time > 60_000:
+				waitsUntil = reached[e.Partition]
 			}
 			reached[e.Partition] = max(reached[e.Partition], r.Time)
-			versions = append(versions, r)
+			versions = append(versions, pastRow{r, waitsUntil})
 		}
 		m.nodes[source].receive(0, Record{Key: e.Key, Value: e.Value, Time: e.Time})
 	}
-	slices.SortStableFunc(versions, func(a, b Record) int { return cmp.Compare(a.Time, b.Time) })
+	slices.SortStableFunc(versions, func(a, b pastRow) int { return cmp.Compare(a.Time, b.Time) })
 	return versions
 }
 
@@ -100,15 +110,25 @@ func (n *node) rowOf(table *node, key string, r Record, at int64) string {
 	if time >= p[source].FirstRead || p.isFedBy(n.In[0], source) {
 		return table.lookup(key, at)
 	}
-	if current := table.row(key); current.Value != "" && current.Time <= time {
+	if current := table.row(key); current.Value != "" && current.Time <= time && !table.isWaitingAt(key, time) {
 		return current.Value
 	}
 	return table.versionAt(key, time)
 }
 
+// isWaitingAt reports whether the row that a key had at a time follows a later row.
+func (n *node) isWaitingAt(key string, time int64) bool {
+	for _, v := range slices.Backward(n.history) {
+		if v.Key == key && v.Time <= time {
+			return time < v.waitsUntil
+		}
+	}
+	return false
+}
+
 // versionAt returns the value that a key had at a time, or else its first value.
 func (n *node) versionAt(key string, time int64) string {
-	var found *Record
+	var found *pastRow
 	for i, v := range n.history {
 		isFirstRow := found == nil && v.Value != ""
 		if v.Key == key && (v.Time <= time || isFirstRow) {

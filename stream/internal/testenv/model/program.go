@@ -123,7 +123,7 @@ type Step struct {
 	FirstRead int64
 
 	// history has the versions of a table that old records look up.
-	history []Record
+	history []pastRow
 
 	// How holds the choices that must not affect the results.
 	How How

@@ -77,7 +77,9 @@ func JoinTable[K, V, T, R any](spec run.Input[K, V], left bool, f func(V, T, boo
 	})
 }
 
-// rowCheck returns the function that tells a task whether a record will miss in a node's table.
+// rowCheck returns the function that tells a task whether a record will miss in a node's table. It skips the table's history,
+// where a lookup would count as the record's own miss, and for which the task may not have paused yet. So an old record waits like
+// any other for a row that is on its way, and only then looks up the history.
 func rowCheck[K, T any](i *run.Instance, n *graph.Node) run.RowCheck {
 	var table stores.Lookup[K, T]
 	return func(key run.AnyField, at int64) (lacks bool, err error) {

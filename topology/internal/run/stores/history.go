@@ -68,14 +68,27 @@ func (t *tableWithHistory[K, V]) Lookup(key K, at int64) (value V, found bool, e
 	current, isPresent := t.latest.Current(e)
 	isOfItsTime := isPresent && e.Timestamp <= time
 	t.latest.Cache.lookedUp(e)
-	if isOfItsTime {
-		return current, true, nil
-	}
 
-	version, isKnown, err := t.history.Find(t.latest.raw, time, &t.i.Stamp.Turn)
+	turn := &t.i.Stamp.Turn
+	var version plan.Version
+	var isKnown bool
+	switch {
+	case t.history.IsBypassed() && !isOfItsTime:
+		value, found, err = t.table.Lookup(key, at)
+		if !found && err == nil {
+			t.history.NoteMiss(turn)
+		}
+		return value, found, err
+	case !isOfItsTime:
+		version, isKnown, err = t.history.Find(t.latest.raw, time, turn)
+	case !t.history.IsBypassed():
+		version, isKnown, err = t.history.FindBackdated(t.latest.raw, time, turn)
+	}
 	switch ttl := t.i.Graph.Nodes[t.node.Origin].TTL.MS; {
 	case err != nil:
 		return value, false, run.Broken(t.i, t.node.Name, err)
+	case !isKnown && isOfItsTime:
+		return current, true, nil
 	case !isKnown:
 		return t.table.Lookup(key, at)
 	case version.Removed, ttl > 0 && time-version.Time >= ttl:

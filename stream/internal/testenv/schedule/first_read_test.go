@@ -1,0 +1,138 @@
+package schedule_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
+	"github.com/leatlog/leat/stream/internal/testenv/schedule"
+	"github.com/leatlog/leat/topology"
+)
+
+var partitionOfTea = client.PartitionOf([]byte("tea"), 2)
+
+// servedFirstRead returns what a rebuild or a replay would use for the prices in the partition of tea.
+func servedFirstRead(w *schedule.World) checkpoint.FirstRead {
+	var commits []checkpoint.Commit
+	for _, partitions := range w.Cluster().Offsets() {
+		if int(partitionOfTea) < len(partitions) {
+			commits = append(commits, partitions[partitionOfTea])
+		}
+	}
+	return checkpoint.FirstReadIn(commits, "prices", "")
+}
+
+func deployJoin(t *testing.T, w *schedule.World, join func(*topology.Topology) *textStream) {
+	t.Helper()
+	w.Deploy(build(t, func(top *topology.Topology) { join(top).To(topic("out")) }))
+	w.Settle(0)
+}
+
+func TestJoinThatADeployAddsToATableHasItsHistory(t *testing.T) {
+	now := int64(firstDay)
+	w := startEmpty(t, func(top *topology.Topology) *textStream {
+		pricesIn(top)
+		return salesIn(top)
+	}, 0, &now)
+	writeByKey(w, "prices", importedPrices...)
+	w.Settle(time.Minute)
+	now += day
+	deployJoin(t, w, lookupShapes["plain"])
+	writeByKey(w, "sales", oldSales...)
+	checkResults(t, w, pricedSales)
+}
+
+// The time 0 stands for an app from Leat 0.3.
+func TestSecondLookupLeavesThePastOfTheFirstAlone(t *testing.T) {
+	for _, start := range []int64{0, firstDay} {
+		now := start
+		w := startEmpty(t, lookupShapes["plain"], 0, &now)
+		writeByKey(w, "prices", importedPrices...)
+		w.Settle(time.Minute)
+		now += day
+		deployJoin(t, w, lookupShapes["copied table"])
+		writeByKey(w, "sales", at(990, "tea", "tea a"))
+		checkResults(t, w, []string{"tea a=4"})
+		if f := servedFirstRead(w); f.Since != start || len(f.Misses) > 0 {
+			t.Errorf("the app began at %d, but a replay would use %+v", start, f)
+		}
+	}
+}
+
+func TestMissHidesNoRowThatWasLoadedFirst(t *testing.T) {
+	p := build(t, func(top *topology.Topology) {
+		salesIn(top).JoinTable(pricesIn(top, topology.LoadFirst()), withPrice).To(topic("out"))
+	})
+	options := schedule.Options{FirstRead: func() int64 { return firstDay }, Calm: true}
+	w, err := schedule.NewWorld(p, map[string]int32{"sales": 2, "prices": 2}, 0, options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	writeByKey(w, "prices", at(900, "tea", "1"))
+	writeByKey(w, "sales", at(10, "tea", "a"))
+	w.Start()
+	checkResults(t, w, []string{"a=1"})
+	if f := servedFirstRead(w); len(f.Misses) > 0 {
+		t.Errorf("a hit has left %+v", f)
+	}
+
+	w.Write("sales", partitionOfTea, at(20, "rum", "b"))
+	checkResults(t, w, []string{"a=1"})
+	f := servedFirstRead(w)
+	if len(f.Misses) == 0 || !f.Misses[0].Horizon.Includes(0, checkpoint.UnknownEnd) {
+		t.Errorf("after a rescale, %+v would hide the loaded rows", f)
+	}
+}
+
+// On a backlog, February's price is still waiting behind May's rows when the sale from March has its turn.
+func TestOldRecordFindsABackdatedRow(t *testing.T) {
+	month := func(n int64) int64 { return today - (12-n)*30*day }
+	prices := []plan.Record{
+		at(month(1), "tea", "January"), at(month(1), "oil", "January"), at(month(5), "coffee", "May"), at(month(5), "oil", "May"),
+		at(month(2), "tea", "February"),
+	}
+	for _, isBacklog := range []bool{false, true} {
+		w := startEmpty(t, lookupShapes["plain"], 0, new(today))
+		for _, price := range prices {
+			w.Write("prices", partitionOfTea, price)
+		}
+		if !isBacklog {
+			w.Settle(time.Minute)
+		}
+		writeByKey(w, "sales", at(month(2)-1, "tea", "a"), at(month(3), "tea", "b"), at(month(3), "tea", "c"))
+		checkResults(t, w, []string{"a=January", "b=February", "c=February"})
+	}
+}
+
+func TestImportMayArriveWhileTheAppIsDown(t *testing.T) {
+	now := today
+	w := startEmpty(t, lookupShapes["plain"], 0, &now)
+	w.Stop(0)
+	writeByKey(w, "prices", at(today+2*day, "tea", "1"), at(today+4*day-1, "oil", "2"))
+	writeByKey(w, "sales", at(today+day, "tea", "Tuesday"))
+	w.Suspend(96 * time.Hour)
+	now += 4 * day
+	w.Resume(0)
+	checkResults(t, w, []string{"Tuesday=1"})
+}
+
+func TestBacklogDoesNotPauseForEachChunk(t *testing.T) {
+	w := firstDayWorld(t, lookupShapes["plain"], 0)
+	w.LimitChunks(2)
+	var want []string
+	for n := range int64(200) {
+		writeByKey(w, "prices", at(2*n, "tea", fmt.Sprint(n)))
+		writeByKey(w, "sales", at(2*n+1, "tea", fmt.Sprint(n)))
+		want = append(want, fmt.Sprint(n, "=", n))
+	}
+	slices.Sort(want)
+	checkResults(t, w, want)
+	if n := w.OffsetLookups(); n == 0 || n > 5 {
+		t.Errorf("the app has looked up offsets %d times, want 1 to 5", n)
+	}
+}
