@@ -12,7 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/pause"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/wake"
+	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/topics"
 )
 
 // Deploys and autoscalers stop processes all the time, and a clean stop must not look like a crash. A running process
@@ -134,5 +136,19 @@ func (a *App) writeIntent(ctx context.Context, p *process, intent plantopic.Inte
 	}
 	if err != nil {
 		a.monitor.Log.Info().Err(err).Str("intent", string(intent)).Msg("writing to the plan topic failed, so the console may confuse a stop with a crash")
+	} else if intent == plantopic.Stopped && len(found) > 0 {
+		a.recordGaps(ctx, p)
+	}
+}
+
+// recordGaps tells the readers of the app's outputs which of its unread offsets are only transaction markers.
+func (a *App) recordGaps(ctx context.Context, p *process) {
+	if len(progress.RoutesOf(&p.Topics.Manifest().Description).Outputs) == 0 {
+		return
+	}
+	layout := p.Topics.Layout()
+	reads := topics.NamesOf(p.Topics.Reads(layout, layout.Tasks...))
+	if err := plantopic.RecordGaps(ctx, p.Client, a.cfg.AppID, reads, a.cfg.tuning().Now); err != nil {
+		a.monitor.Log.Debug().Err(err).Msg("recording the unread transaction markers failed, so apps downstream may take them for records")
 	}
 }

@@ -124,6 +124,7 @@ func (a *App) awaitUpstream(ctx context.Context, p *process, until time.Time) er
 		Client: p.Client, App: a.cfg.AppID, Plan: a.plan, Inputs: progress.ForeignInputs(a.plan),
 		Limits: progress.Limits{Failover: a.cfg.FailoverTimeout}, Patience: a.cfg.tuning().UpstreamPatience, Now: a.cfg.tuning().Now,
 	})
+	defer watcher.Forget()
 	defer a.monitor.SetUpstreamAtEnd(progress.UpstreamStatus{})
 	return a.pollWhileRunning(ctx, p, 100*time.Millisecond, func() (bool, error) {
 		if err := watcher.Read(ctx, true); err != nil && ctx.Err() == nil {

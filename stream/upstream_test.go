@@ -8,11 +8,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/sealed"
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/internal/testenv/slow"
 	"github.com/leatlog/leat/stream"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/report"
 	"github.com/leatlog/leat/topology"
 	"github.com/leatlog/leat/topology/serde"
@@ -136,6 +138,40 @@ func TestEndOfInputWaitsForUpstreamApp(t *testing.T) {
 	shop = a.start(a.shop, func(cfg *stream.Config) { sealed.Edit(cfg).UpstreamPatience = time.Second })
 	a.expectParcel("Oslo")
 	await.True(t, "a critical problem", func() bool { return a.reportsCRM(shop, "stalled-upstream") })
+	await.True(t, "the reader stores the stall for its next start", func() bool {
+		a.produce(a.orders, plan.Record{Timestamp: time.Now().UnixMilli(), Key: []byte("stranger"), Value: []byte("tea")})
+		stalls := must(plantopic.ReadUpstreamStalls(t.Context(), a.client, a.prefix+"app"))(t)
+		return len(stalls) == 1 && stalls[0].Positions[0].Topic == a.signups
+	})
 	a.startCRM()
 	await.True(t, "the end of the problem", func() bool { return !a.reportsCRM(shop, "stalled-upstream") })
+}
+
+func TestStoppingAppRecordsItsUnreadMarkers(t *testing.T) {
+	t.Parallel()
+	slow.Test(t)
+	a := newTwoApps(t)
+	crm := a.startCRM()
+	crm.Pause()
+	await.True(t, "the pause", func() bool { return crm.Health().Paused })
+	producer := must(a.client.NewProducer(t.Context(), client.ProducerConfig{TransactionalID: a.prefix + "web"}))(t)
+	defer producer.Close()
+	if err := must(producer.Topic(t.Context(), a.signups))(t).Append(0, time.Now().UnixMilli(), nil, []byte("Oslo"), nil); err != nil {
+		t.Fatal(err)
+	}
+	if err := producer.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := producer.EndTransaction(t.Context(), false); err != nil {
+		t.Fatal(err)
+	}
+	signups := client.Partition{Topic: a.signups}
+	await.True(t, "the marker", func() bool {
+		return must(a.client.ListOffsets(t.Context(), []client.Partition{signups}, client.LatestOffset, true))(t)[signups] == 2
+	})
+	crm.stopped()
+	gaps := must(plantopic.ReadLife(t.Context(), a.client, a.prefix+"crm"))(t).Gaps
+	if len(gaps) != 1 || gaps[0].Partition != signups || gaps[0].To != 2 {
+		t.Errorf("got the gaps %+v, want the two offsets of the aborted sign-up", gaps)
+	}
 }

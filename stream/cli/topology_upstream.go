@@ -77,6 +77,9 @@ func (g *grant) noteUnnamedUpstream(ctx context.Context, s *command.Session) {
 	if err != nil {
 		g.notes = append(g.notes, "the cluster wasn't checked for upstream apps: "+err.Error())
 	}
+	if len(found.Unread) > 0 {
+		g.notes = append(g.notes, "these apps may feed this app, but their plans couldn't be read: "+strings.Join(found.Unread, ", "))
+	}
 	for _, app := range found.Apps {
 		if !slices.Contains(g.upstream, app.ID) {
 			topics := strings.Join(slices.Sorted(maps.Keys(app.Stages)), ", ")

@@ -63,8 +63,9 @@ type UpstreamWait struct {
 	App, Topic string
 	// Since is the wall time at which the reader first saw the oldest unprocessed input. ProgressAt is when the app last made progress.
 	Since, ProgressAt int64
-	// Stopped is set if the app has no process, and GivenUp if the reader has stopped waiting.
-	Stopped, GivenUp bool
+	// Stopped is set if the app has no process, and GivenUp if the reader has stopped waiting. Overdue is set if the reader has waited
+	// for its whole patience, and keeps waiting because the app makes progress.
+	Stopped, GivenUp, Overdue bool
 }
 
 // MissingGrant describes an upstream app that the reader can't wait for, because it may not look.
@@ -89,6 +90,8 @@ func (m MissingGrant) String() string {
 type UpstreamStatus struct {
 	Waits   []UpstreamWait `json:",omitempty"`
 	Missing []MissingGrant `json:",omitempty"`
+	// Unknown says why the reader may not know all of its upstream apps, or is "".
+	Unknown string `json:",omitempty"`
 }
 
 // NewUpstream returns an Upstream for some of a reader's input topics. It knows no apps yet.
@@ -196,6 +199,8 @@ type link struct {
 	done       workDone
 	progressAt int64
 	observedAt int64
+	// stall is nil unless the app has made no progress for a while.
+	stall *UpstreamStall
 	// isAbandoned is set while the reader doesn't wait for the app.
 	isAbandoned bool
 	backlog     backlog
@@ -215,6 +220,9 @@ func (l *link) observe(s *Snapshot, life UpstreamLife, now, patienceMS int64) {
 	before := l.until
 	if s != nil {
 		l.advance(s, now)
+		if l.stall == nil && now-l.progressAt >= patienceMS/stallsPerPatience {
+			l.stall = l.stallIn(s)
+		}
 	}
 
 	wait := UpstreamWait{App: l.app, Topic: l.output, Since: l.progressAt, ProgressAt: l.progressAt, Stopped: life.StoppedAt != 0}
@@ -226,6 +234,7 @@ func (l *link) observe(s *Snapshot, life UpstreamLife, now, patienceMS int64) {
 	}
 	mayHaveInput := s == nil || len(l.rounds) > 0
 	wait.GivenUp = mayHaveInput && now-wait.ProgressAt >= patienceMS
+	wait.Overdue = !wait.GivenUp && now-wait.Since >= patienceMS
 	l.isAbandoned = wait.GivenUp
 	if wait.GivenUp {
 		l.until = now
@@ -248,16 +257,34 @@ func (l *link) advance(s *Snapshot, now int64) {
 	}
 	if len(l.rounds) == 0 {
 		l.progressAt = now
+		l.stall = nil
 		return
 	}
 	oldest := l.rounds[0]
 	done := workDoneIn(oldest, s, l.topics)
-	// An app that waits for its own upstream app isn't to blame. That wait has its own limit.
-	waitsItself := fed < min(s.Began-behindAfterMS, oldest.targets.Ended+behindAfterMS)
-	if done != l.done || waitsItself {
+	switch {
+	case isHeldUp(oldest, fed, s.Began): // the app isn't to blame, and that wait has its own limit
 		l.progressAt = now
+		l.stall = nil
+	case l.stall != nil && l.stall.lastsIn(s):
+		l.progressAt = min(l.progressAt, l.stall.Since)
+	case done != l.done:
+		l.progressAt = now
+		l.stall = nil
+	default:
+		l.stall = nil
 	}
 	l.done = done
+}
+
+// isHeldUp reports whether an app may be unable to finish a round, because it waits for its own writers. They have fed it until fed.
+//
+// Suppose that the round needs a sign-up that crm had at 12:00:00, and that web, which feeds crm, has stood still since 11:59:58. Then crm
+// holds the sign-up for web, so its lack of progress is web's fault. That excuse ends once web has fed crm until a moment after 12:00:00,
+// because crm needs nothing later for this round. A writer that is only a moment behind the present is no excuse either.
+func isHeldUp(r *round, fed, now int64) bool {
+	lacksEarlierInput := fed < r.targets.Ended+behindAfterMS
+	return lacksEarlierInput && IsBehind(fed, now)
 }
 
 // expectsBacklog reports whether the last records of an input topic say that their writer is catching up, and offsets can't show when

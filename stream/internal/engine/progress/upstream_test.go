@@ -81,8 +81,13 @@ func newUpstreamWorld() *upstreamWorld {
 }
 
 func (w *upstreamWorld) restartReader() {
+	var stalls []UpstreamStall
+	if w.Upstream != nil {
+		stalls = w.Stalls()
+	}
 	w.Upstream = NewUpstream([]string{"cities"}, UpstreamPatience)
 	w.Follow(w.apps, w.now)
+	w.Resume(stalls)
 	w.run(time.Second)
 }
 
@@ -158,6 +163,44 @@ func TestUpstreamWithoutProgressIsGivenUp(t *testing.T) {
 	w.run(time.Minute)
 	w.expect(t, gaveUp, "awaits crm")
 	w.topics["signups"][0].Committed = 3
+	w.expect(t, w.run(time.Second))
+}
+
+func TestWaitForAStuckUpstreamOutlastsARestart(t *testing.T) {
+	for _, movesMeanwhile := range []bool{false, true} {
+		w := newUpstreamWorld()
+		w.topics["signups"][0].End = 3
+		w.run(4 * time.Minute)
+		w.topics["signups"][1].End = 5 // later input for the other task
+		if movesMeanwhile {
+			w.topics["signups"][0].Committed = 1
+		}
+		w.restartReader()
+		w.topics["signups"][1].Committed = 5
+		w.run(30 * time.Second)
+		w.expect(t, 0, "awaits crm")
+		now := w.run(31 * time.Second)
+		if movesMeanwhile {
+			w.expect(t, 0, "awaits crm")
+		} else {
+			w.expect(t, now, "gave up crm")
+		}
+	}
+}
+
+func TestLongReplayOfAnUpstreamIsOverdue(t *testing.T) {
+	w := newUpstreamWorld()
+	caughtUp := w.now
+	w.topics["signups"][0].End = 10
+	for minute := 1; minute < 10; minute++ {
+		w.topics["signups"][0].Committed++
+		w.run(61 * time.Second)
+		w.expect(t, caughtUp, "awaits crm")
+		if got := w.Waits()[0].Overdue; got != (minute >= 5) {
+			t.Errorf("after %d minutes, Overdue is %v", minute, got)
+		}
+	}
+	w.topics["signups"][0].Committed++
 	w.expect(t, w.run(time.Second))
 }
 

@@ -51,11 +51,16 @@ func (m *Monitor) reportUpstream(reporter string, s progress.UpstreamStatus) {
 		kind := status.AwaitedUpstream
 		if w.GivenUp {
 			kind = status.StalledUpstream
+		} else if w.Overdue {
+			kind = status.LaggingUpstream
 		}
 		problems = append(problems, status.Problem{Kind: kind, Subject: w.App, Detail: describeWait(w)})
 	}
 	for _, missing := range s.Missing {
 		problems = append(problems, status.Problem{Kind: status.HiddenUpstream, Subject: missing.Topic, Detail: missing.String()})
+	}
+	if s.Unknown != "" {
+		problems = append(problems, status.Problem{Kind: status.UnknownUpstream, Detail: s.Unknown})
 	}
 	m.mu.RLock()
 	fresh := slices.DeleteFunc(slices.Clone(problems), m.isReported)
@@ -66,6 +71,10 @@ func (m *Monitor) reportUpstream(reporter string, s progress.UpstreamStatus) {
 		case m.IsSilenced(p):
 		case p.Kind == status.StalledUpstream:
 			m.Log.Error().Str("upstream", p.Subject).Str("detail", p.Detail).Msg("continuing without an upstream app that makes no progress, so results may lack its records")
+		case p.Kind == status.LaggingUpstream:
+			m.Log.Warn().Str("upstream", p.Subject).Str("detail", p.Detail).Msg("results are delayed, because an upstream app is far behind")
+		case p.Kind == status.UnknownUpstream:
+			m.Log.Warn().Str("detail", p.Detail).Msg("the app doesn't know yet which other apps write its inputs")
 		case p.Kind == status.HiddenUpstream:
 			m.Log.Warn().Str("detail", p.Detail).Msg("a permission is missing, so the app will take a stopped upstream app for a quiet one")
 		}

@@ -107,6 +107,9 @@ var (
 			"The warning doesn't stop the source.")
 	FallingBehind = define("falling-behind", Warning, "The lag keeps growing in {count} of {subject}", "partition",
 		"Find the slowest operator in the console and make it faster, or add workers or processes. If a sink is lagging, check its target system.")
+	LaggingUpstream = define("lagging-upstream", Warning, "Results are delayed, because upstream app {subject} is more than five minutes behind", "",
+		"That app makes progress, as it does after a reset, so joins, windows and timers here keep waiting for it, and lose nothing. "+
+			"`leat app describe` shows its lag. To shorten the wait, give it more processes.")
 	UnmetExpectation = define("unmet-expectation", Warning, "Operator {subject} does not meet an expectation", "",
 		"If too many records are late, check the producers' clocks, increase `Grace`, or handle the records with `Late`. "+
 			"Otherwise check that its producers are running, write to the right topic, and haven't changed their keys or values. "+
@@ -186,6 +189,9 @@ var (
 		"Joins, windows and timers will continue by themselves. To shorten such waits, lower the producers' timeouts, and then `Config.FailoverTimeout`.")
 	AwaitedUpstream = define("awaited-upstream", Hint, "The app is waiting for upstream app {subject} to process its input", "",
 		"Joins, windows and timers will continue when that app has caught up. If it is stopped, start it. The wait ends after five minutes without progress.")
+	UnknownUpstream = define("unknown-upstream", Hint, "The app can't find out which other apps write its inputs", "",
+		"Check the brokers that lead the plan topics of the other apps. "+
+			"Joins, windows and timers wait for up to a minute, and then run without the records of any stopped app that is still unknown.")
 	HiddenUpstream = define("hidden-upstream", Hint, "The app isn't allowed to see whether the app that writes topic {subject} is behind", "",
 		"While that app is stopped, joins, windows and timers here run without its records. The detail names the missing permissions. "+
 			"Grant them with `leat topology acls --upstream APP`. The app needs no restart.")

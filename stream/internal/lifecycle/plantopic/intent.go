@@ -55,13 +55,22 @@ type Life struct {
 	// Crashes and CrashesTime come from the last call of [WriteCrashes].
 	Crashes     int
 	CrashesTime time.Time
+	// Gaps comes from the last call of [RecordGaps] that found any.
+	Gaps []Gap
+	// WrittenTime is the latest timestamp in the plan topic.
+	WrittenTime time.Time
 }
 
 // ReadLife returns an app's Life, which is the zero value if the app has no plan topic.
 func ReadLife(ctx context.Context, c *client.Client, app string) (life Life, err error) {
 	var endedAt time.Time
 	_, err = readIfPresent(ctx, c, app, func(r *plan.Record) error {
+		if written := time.UnixMilli(r.Timestamp); written.After(life.WrittenTime) {
+			life.WrittenTime = written
+		}
 		switch string(r.Key) {
+		case gapsKey(app):
+			life.Gaps = decodeGaps(r.Value)
 		case endedKey(app):
 			endedAt = time.UnixMilli(r.Timestamp)
 		case intentKey(app):

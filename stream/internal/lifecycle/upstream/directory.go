@@ -37,6 +37,8 @@ type Directory struct {
 	plans map[string]*knownPlan
 	// samples is keyed by input topic.
 	samples map[string]sample
+	// These timeouts keep a hung broker that leads some plan topics from hiding the other plans.
+	versionsTimeout, plansTimeout client.AdaptiveTimeout
 }
 
 // knownPlan is what an app's plan topic said when it had a certain end.
@@ -63,6 +65,8 @@ type Found struct {
 	// Apps lists the upstream apps that the reader may watch, and Missing says why it may not watch others.
 	Apps    []progress.UpstreamApp
 	Missing []progress.MissingGrant
+	// Unread lists the apps whose plans couldn't be read yet. Any of them may be an upstream app.
+	Unread []string
 
 	// visibleTopics counts the cluster's topics that the reader may see.
 	visibleTopics int
@@ -73,7 +77,7 @@ func NewDirectory(c *client.Client, reader *manifest.Description, inputs []strin
 	return &Directory{client: c, reader: progress.RoutesOf(reader), inputs: inputs, plans: map[string]*knownPlan{}, samples: map[string]sample{}}
 }
 
-// Find returns the current upstream apps. If it fails, the next call continues with the plans that are still unread.
+// Find returns the current upstream apps. The next call continues with the plans that are still unread.
 func (d *Directory) Find(ctx context.Context) (found Found, err error) {
 	if len(d.inputs) == 0 {
 		return found, nil
@@ -82,7 +86,7 @@ func (d *Directory) Find(ctx context.Context) (found Found, err error) {
 	// List the topics that the client may see. Requests for guessed names would be denied and would fill the audit log.
 	visible, err := d.client.TopicNames(ctx)
 	if err == nil {
-		err = d.readPlans(ctx, visible)
+		found.Unread, err = d.readPlans(ctx, visible)
 	}
 	if err == nil {
 		found.Apps, err = d.findCredible(ctx)
@@ -97,17 +101,38 @@ func (d *Directory) Find(ctx context.Context) (found Found, err error) {
 	return found, nil
 }
 
-// readPlans brings d.plans up to date.
-func (d *Directory) readPlans(ctx context.Context, visible []string) error {
+// readPlans brings d.plans up to date, and returns the apps of which it still knows nothing. One app's plan must not hide the other apps,
+// so a plan that can't be read is no error.
+func (d *Directory) readPlans(ctx context.Context, visible []string) (unread []string, err error) {
 	ids := slices.DeleteFunc(plan.Apps(visible), func(id string) bool {
 		_, isRebuild := plan.RebuildOwner(id)
 		return isRebuild || id == plan.ServingApp(d.reader.App)
 	})
 	maps.DeleteFunc(d.plans, func(id string, _ *knownPlan) bool { return !slices.Contains(ids, id) })
-	versions, err := readVersions(ctx, d.client, ids...)
+	topics, err := d.client.FindTopics(ctx, planTopics(ids))
 	if err != nil {
-		return err
+		return nil, err
 	}
+	var versions map[string]planVersion
+	_ = d.versionsTimeout.Try(ctx, requestTimeout, func(ctx context.Context) (err error) { // a partial result is valid
+		versions, err = readVersions(ctx, d.client, topics)
+		return err
+	})
+	if err := d.readOutdated(ctx, versions); err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
+		if topic := topics[plan.ManifestTopicName(id)]; d.plans[id] == nil && topic != nil && mayHoldPlan(topic) {
+			unread = append(unread, id)
+		}
+	}
+	return unread, ctx.Err()
+}
+
+func mayHoldPlan(topic *client.Topic) bool { return len(topic.Partitions) == 1 }
+
+// readOutdated reads the plans whose versions have changed. If one can't be read, its previous version stays in d.plans.
+func (d *Directory) readOutdated(ctx context.Context, versions map[string]planVersion) error {
 	var outdated []string
 	for id, version := range versions {
 		if known := d.plans[id]; known == nil || known.version != version || known.isDenied {
@@ -119,25 +144,27 @@ func (d *Directory) readPlans(ctx context.Context, visible []string) error {
 		return err
 	}
 	read := make([]*knownPlan, len(outdated))
-	var reading errgroup.Group
-	reading.SetLimit(concurrentReads)
-	for i, id := range outdated {
-		if slices.Contains(denied, plan.ManifestTopicName(id)) {
-			read[i] = &knownPlan{isDenied: true}
-			continue
+	_ = d.plansTimeout.Try(ctx, requestTimeout, func(ctx context.Context) error { // a partial result is valid
+		var reading errgroup.Group
+		reading.SetLimit(concurrentReads)
+		for i, id := range outdated {
+			if slices.Contains(denied, plan.ManifestTopicName(id)) {
+				read[i] = &knownPlan{isDenied: true}
+				continue
+			}
+			reading.Go(func() error {
+				read[i] = readPlan(ctx, d.client, id, versions[id])
+				return ctx.Err()
+			})
 		}
-		reading.Go(func() error {
-			read[i] = readPlan(ctx, d.client, id, versions[id])
-			return ctx.Err()
-		})
-	}
-	err = reading.Wait()
+		return reading.Wait()
+	})
 	for i, id := range outdated {
 		if read[i] != nil {
 			d.plans[id] = read[i]
 		}
 	}
-	return err
+	return nil
 }
 
 func planTopics(ids []string) (topics []string) {
@@ -147,14 +174,10 @@ func planTopics(ids []string) (topics []string) {
 	return topics
 }
 
-// readVersions returns the versions of some apps' plan topics, except for those without a leader.
-func readVersions(ctx context.Context, c *client.Client, ids ...string) (map[string]planVersion, error) {
-	topics, err := c.FindTopics(ctx, planTopics(ids))
-	if err != nil {
-		return nil, err
-	}
+// readVersions returns the versions of some plan topics by app ID, except for those without a leader. On error, the result is partial.
+func readVersions(ctx context.Context, c *client.Client, topics map[string]*client.Topic) (map[string]planVersion, error) {
 	ends, err := c.EndOffsets(ctx, client.HighWatermark, topics, func(topic string, p client.PartitionState) bool {
-		return p.Leader >= 0 && len(topics[topic].Partitions) == 1 // a plan topic has one partition
+		return p.Leader >= 0 && mayHoldPlan(topics[topic])
 	})
 	versions := map[string]planVersion{}
 	for p, end := range ends {
@@ -164,7 +187,7 @@ func readVersions(ctx context.Context, c *client.Client, ids ...string) (map[str
 	return versions, err
 }
 
-// readPlan returns nil if the next search should try again. One app's plan must not hide the other apps, so that is no error.
+// readPlan returns nil if the next search should try again.
 func readPlan(ctx context.Context, c *client.Client, id string, version planVersion) *knownPlan {
 	other, err := plantopic.ReadOther(ctx, c, id)
 	if _, isDamaged := errors.AsType[*client.UnreadableError](err); isDamaged {

@@ -57,7 +57,9 @@ func (l *life) refresh(ctx context.Context, cfg *Config, app string) error {
 
 	l.UpstreamLife = progress.UpstreamLife{Ended: l.stored.Ended}
 	switch {
-	case hasMembers, l.stored.Intent == plantopic.NoIntent: // without an intent, the app has yet to complete its first start
+	case hasMembers:
+	case l.stored.Intent == plantopic.NoIntent: // the app has stored its plan, and has yet to complete its first start
+		l.StoppedAt = max(l.lastSign, l.stored.WrittenTime.UnixMilli())
 	case l.stored.Intent == plantopic.Stopped:
 		l.StoppedAt = l.stored.IntentTime.UnixMilli()
 	default: // a killed process can't say when it died
@@ -67,7 +69,11 @@ func (l *life) refresh(ctx context.Context, cfg *Config, app string) error {
 }
 
 func (l *life) readStored(ctx context.Context, c *client.Client, app string) error {
-	versions, err := readVersions(ctx, c, app)
+	topics, err := c.FindTopics(ctx, planTopics([]string{app}))
+	if err != nil {
+		return err
+	}
+	versions, err := readVersions(ctx, c, topics)
 	version, isKnown := versions[app]
 	if err != nil || !isKnown || version == l.version {
 		return err

@@ -38,14 +38,8 @@ type watched struct {
 	// dueAt is the earliest time for the next snapshot.
 	dueAt time.Time
 	// gaps has the unread offsets that hold nothing for the app, as of inspectedAt.
-	gaps        map[client.Partition]gap
+	gaps        map[client.Partition]plantopic.Gap
 	inspectedAt time.Time
-}
-
-// gap is a range of offsets that an app needn't commit, because it has no records or because the app starts after it.
-type gap struct {
-	topicID  [16]byte
-	from, to int64
 }
 
 // update takes the result of a search. The next snapshot is a complete one, which also finds added partitions.
@@ -83,6 +77,7 @@ func (a *watched) read(ctx context.Context, stalled time.Duration) (s *progress.
 	if slices.ContainsFunc(a.Topics, s.Offline) {
 		return nil, errOffline
 	}
+	a.addGaps(a.life.stored.Gaps) // the reader may lack the permission to inspect the topics
 	if stalled >= stalledAfter && time.Since(a.inspectedAt) >= inspectionPause {
 		a.inspect(ctx, s)
 	}
@@ -132,16 +127,13 @@ func (a *watched) hasWork(s *progress.Snapshot) bool {
 	})
 }
 
-// inspect looks for gaps. A stopped app doesn't commit past transaction markers, and no app commits in a partition in which it has
-// read nothing. Whatever inspect can't find out counts as records.
+// inspect looks for gaps. A stopped app doesn't commit past transaction markers. And a task commits where it starts only once it runs, so
+// a partition without a commit may have records that the app will skip. Whatever inspect can't find out counts as records.
 func (a *watched) inspect(ctx context.Context, s *progress.Snapshot) {
 	ctx, cancel := context.WithTimeout(ctx, max(stalledAfter, a.timeout.Allowance())) // an open transaction would block the read
 	defer cancel()
 	c := a.cfg.Client
 	a.inspectedAt = time.Now()
-	if a.gaps == nil {
-		a.gaps = map[client.Partition]gap{}
-	}
 	var unclaimed []client.Partition
 	a.eachPartition(s, func(at client.Partition, p progress.Partition) {
 		if p.Unclaimed && p.End > 0 {
@@ -150,7 +142,7 @@ func (a *watched) inspect(ctx context.Context, s *progress.Snapshot) {
 	})
 	begins, _ := plantopic.BeginsAt(ctx, c, a.ID, unclaimed) // a partial result is valid
 	for at, begin := range begins {
-		a.gaps[at] = gap{topicID: s.IDs[at.Topic], to: begin}
+		a.gaps[at] = plantopic.Gap{Partition: at, TopicID: s.IDs[at.Topic], To: begin}
 	}
 
 	denied, err := c.Denied(ctx, kmsg.ACLOperationRead, a.Topics...)
@@ -159,11 +151,21 @@ func (a *watched) inspect(ctx context.Context, s *progress.Snapshot) {
 	}
 	readable := slices.DeleteFunc(slices.Clone(a.Topics), func(topic string) bool { return slices.Contains(denied, topic) })
 	inspected, _ := plantopic.Inspect(ctx, c, a.skipGaps(s), readable...) // a partial result is valid
-	a.eachPartition(inspected, func(at client.Partition, p progress.Partition) {
-		if p.Unread == progress.OnlyMarkers {
-			a.gaps[at] = gap{topicID: s.IDs[at.Topic], from: s.Topics[at.Topic][at.Partition].Committed, to: p.End}
+	a.addGaps(plantopic.GapsIn(inspected, readable))
+}
+
+// addGaps keeps each partition's latest gap, joined with the previous one if they touch.
+func (a *watched) addGaps(gaps []plantopic.Gap) {
+	for _, g := range gaps {
+		known := a.gaps[g.Partition]
+		if known.TopicID == g.TopicID && known.To >= g.To {
+			continue
 		}
-	})
+		if known.TopicID == g.TopicID && known.To >= g.From {
+			g.From = min(g.From, known.From)
+		}
+		a.gaps[g.Partition] = g
+	}
 }
 
 func (a *watched) eachPartition(s *progress.Snapshot, visit func(client.Partition, progress.Partition)) {
@@ -181,8 +183,8 @@ func (a *watched) skipGaps(s *progress.Snapshot) *progress.Snapshot {
 	}
 	return s.Edit(a.Topics, func(topic string, i int, p *progress.Partition) {
 		g := a.gaps[client.Partition{Topic: topic, Partition: int32(i)}]
-		if g.topicID == s.IDs[topic] && g.from == p.Committed {
-			p.Committed = max(p.Committed, g.to)
+		if g.TopicID == s.IDs[topic] && g.From <= p.Committed {
+			p.Committed = max(p.Committed, g.To)
 		}
 	})
 }

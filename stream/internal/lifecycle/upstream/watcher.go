@@ -10,17 +10,12 @@ import (
 	"github.com/leatlog/leat/internal/kafka/client"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
+	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/manifest"
 )
 
-const (
-	// A search for upstream apps lists all topics, so the pause between two searches grows with their number. It is also at least
-	// pauseFactor times as long as the previous search took, and restFactor times longer while the reader is at rest.
-	searchPause, searchPausePerTopic = time.Second, 20 * time.Millisecond
-	pauseFactor, restFactor          = 4, 40
-	// requestTimeout is the shortest timeout for a search or a snapshot. It grows on a slow cluster.
-	requestTimeout = 5 * time.Second
-)
+// requestTimeout is the shortest timeout for a snapshot, or for a step of a search. It grows on a slow cluster.
+const requestTimeout = 5 * time.Second
 
 // Config configures a [Watcher].
 type Config struct {
@@ -35,35 +30,28 @@ type Config struct {
 	Now      func() time.Time
 }
 
-// Watcher keeps a [progress.Upstream] up to date. It sends requests only during [Watcher.Read], and is not safe for concurrent use.
+// Watcher keeps a [progress.Upstream] up to date. It is not safe for concurrent use. Call [Watcher.Forget] when you are done with it.
 type Watcher struct {
-	cfg       Config
-	directory *Directory
-	upstream  *progress.Upstream
-	apps      []*watched
-	missing   []progress.MissingGrant
-	// hasFound is set once a search has succeeded.
-	hasFound bool
-
-	// searchedAt is when the last search ended, and pause is the time until a busy reader's next search. wasBusy is set if the reader
-	// has had work since.
-	searchedAt    time.Time
-	pause         time.Duration
-	wasBusy       bool
-	searchTimeout client.AdaptiveTimeout
+	cfg      Config
+	searcher searcher
+	upstream *progress.Upstream
+	apps     []*watched
+	missing  []progress.MissingGrant
+	doubt    doubt
 }
 
 // NewWatcher returns a Watcher that knows no apps yet.
 func NewWatcher(cfg Config) *Watcher {
 	return &Watcher{
-		cfg:       cfg,
-		directory: NewDirectory(cfg.Client, &manifest.New(cfg.Plan, cfg.App, nil).Description, cfg.Inputs),
-		upstream:  progress.NewUpstream(cfg.Inputs, cfg.Patience),
+		cfg:      cfg,
+		searcher: searcher{directory: NewDirectory(cfg.Client, &manifest.New(cfg.Plan, cfg.App, nil).Description, cfg.Inputs), now: cfg.Now},
+		upstream: progress.NewUpstream(cfg.Inputs, cfg.Patience),
 	}
 }
 
 // Read looks at each upstream app. Call it before each of the reader's own snapshots. isBusy is false if none of the reader's tasks
-// has work, in which case an idle upstream app costs one request to each leader of its topics.
+// has work, in which case an idle upstream app costs one request to each leader of its topics. Read also starts the searches for
+// upstream apps, which run in the background until ctx ends.
 //
 // An error needs no handling. The reader waits for an app that it can't look at, as it would for one that makes no progress.
 func (w *Watcher) Read(ctx context.Context, isBusy bool) (err error) {
@@ -71,9 +59,10 @@ func (w *Watcher) Read(ctx context.Context, isBusy bool) (err error) {
 		return nil
 	}
 	ctx = client.WithScope(ctx, nil)
-	w.wasBusy = w.wasBusy || isBusy
-	if w.isSearchDue() {
-		err = w.search(ctx)
+	w.doubt.begin(w.cfg.Now())
+	if result, hasEnded := w.searcher.poll(ctx, isBusy, w.upstream.Stalls()); hasEnded {
+		w.take(result)
+		err = errors.Join(result.err, result.stallsErr)
 	}
 	for _, app := range w.apps {
 		if !app.isDue(isBusy, w.cfg.Now()) {
@@ -92,56 +81,52 @@ func (w *Watcher) Read(ctx context.Context, isBusy bool) (err error) {
 	return err
 }
 
-// Hold is [progress.Upstream.Hold].
-func (w *Watcher) Hold(s *progress.Snapshot) *progress.Snapshot { return w.upstream.Hold(s) }
+// Hold is [progress.Upstream.Hold]. It holds all inputs while the reader doesn't know its upstream apps yet.
+func (w *Watcher) Hold(s *progress.Snapshot) *progress.Snapshot {
+	held := w.upstream.Hold(s)
+	if w.isInDoubt() {
+		for _, topic := range w.cfg.Inputs {
+			held.Supplied[topic] = progress.Supply{Behind: true}
+		}
+	}
+	return held
+}
 
-// HasFed is [progress.Upstream.HasFed]. It also waits for a search to succeed, but not for longer than for an app.
+// HasFed is [progress.Upstream.HasFed]. It is false while the reader doesn't know its upstream apps yet.
 func (w *Watcher) HasFed(until time.Time) bool {
-	knowsApps := w.hasFound || len(w.cfg.Inputs) == 0 || w.cfg.Now().Sub(until) >= w.cfg.Patience
-	return knowsApps && w.upstream.HasFed(until.UnixMilli())
+	return !w.isInDoubt() && w.upstream.HasFed(until.UnixMilli())
+}
+
+func (w *Watcher) isInDoubt() bool {
+	return len(w.cfg.Inputs) > 0 && w.doubt.holds(w.cfg.Now(), w.cfg.Patience)
 }
 
 // Status returns the apps that are behind, and those that the reader may not watch.
 func (w *Watcher) Status() progress.UpstreamStatus {
-	return progress.UpstreamStatus{Waits: w.upstream.Waits(), Missing: w.missing}
+	return progress.UpstreamStatus{Waits: w.upstream.Waits(), Missing: w.missing, Unknown: w.doubt.describe(w.cfg.Now(), w.cfg.Patience)}
 }
 
-// Forget discards what the Watcher knows about the apps' progress. Call it when the process stops taking snapshots.
+// Forget ends a running search, and discards what the Watcher knows about the apps. Call it when the process stops taking snapshots.
 func (w *Watcher) Forget() {
+	w.searcher.stop()
 	w.follow(nil)
-	w.searchedAt = time.Time{}
+	w.doubt = doubt{}
 }
 
-func (w *Watcher) isSearchDue() bool {
-	if w.wasBusy {
-		return time.Since(w.searchedAt) >= w.pause
+// take replaces the apps with the result of a search. After a failure, it keeps the known ones.
+func (w *Watcher) take(result searchResult) {
+	w.doubt.observe(result.Unread, result.err)
+	if result.err == nil {
+		w.follow(result.Apps)
+		w.upstream.Resume(result.stalls)
+		w.missing = result.Missing
 	}
-	return time.Since(w.searchedAt) >= restFactor*w.pause
-}
-
-// search replaces the apps. After a failure, it keeps the known ones.
-func (w *Watcher) search(ctx context.Context) error {
-	began := time.Now()
-	var found Found
-	err := w.searchTimeout.Try(ctx, requestTimeout, func(ctx context.Context) (err error) {
-		found, err = w.directory.Find(ctx)
-		return err
-	})
-	w.searchedAt = time.Now()
-	w.wasBusy = err != nil // try again soon
-	w.pause = max(searchPause+time.Duration(found.visibleTopics)*searchPausePerTopic, pauseFactor*time.Since(began))
-	if err == nil {
-		w.follow(found.Apps)
-		w.missing = found.Missing
-		w.hasFound = true
-	}
-	return err
 }
 
 func (w *Watcher) follow(apps []progress.UpstreamApp) {
 	var next []*watched
 	for _, app := range apps {
-		one := &watched{cfg: &w.cfg, failovers: progress.FailoversOf(app, w.cfg.Limits)}
+		one := &watched{cfg: &w.cfg, gaps: map[client.Partition]plantopic.Gap{}, failovers: progress.FailoversOf(app, w.cfg.Limits)}
 		if i := slices.IndexFunc(w.apps, func(known *watched) bool { return known.ID == app.ID }); i >= 0 {
 			one = w.apps[i]
 		}
@@ -162,5 +147,5 @@ func (w *Watcher) deny(denied *watched) {
 	}
 	w.follow(remaining)
 	w.missing = append(slices.Clip(w.missing), missingFor(denied.UpstreamApp, "Read on its plan topic, and Describe on its group and topics"))
-	delete(w.directory.plans, denied.ID)
+	w.searcher.denied = append(w.searcher.denied, denied.ID)
 }

@@ -128,6 +128,7 @@ func (m *Meter) Run(ctx context.Context, limits progress.Limits, changed func())
 		Client: m.cfg.Client, App: m.cfg.App, Plan: m.cfg.Topics.Plan(), Inputs: progress.AwaitedInputs(m.cfg.Topics.Plan(), m.cfg.App),
 		Limits: limits, Patience: m.UpstreamPatience, Now: m.cfg.Now,
 	})
+	defer t.upstream.Forget()
 	t.series = plantopic.NewSeries(m.cfg.Client, m.cfg.App, m.cfg.Now, t.logFallback)
 	defer t.series.Close()
 	defer func() { t.reports.close() }()

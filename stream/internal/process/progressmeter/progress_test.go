@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/health/monitor"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upstream"
 	"github.com/leatlog/leat/stream/internal/process/poller"
 	"github.com/leatlog/leat/stream/internal/process/wiring"
 	"github.com/leatlog/leat/stream/internal/topics"
@@ -46,6 +47,7 @@ func TestProbesDoNotHideACommitThatBecomesVisibleLate(t *testing.T) {
 	t.Cleanup(c.Close)
 	check(t, c.CreateTopics(t.Context(), client.NewTopic{Name: "t", Partitions: 1, Replication: 1}))
 	m := &loop{Meter: newMeter(t, c, zerolog.Nop()), pace: &progress.Pace{Inputs: []string{"t"}}, series: &plantopic.Series{}}
+	m.upstream = upstream.NewWatcher(upstream.Config{Plan: &plan.Physical{}, Now: time.Now})
 	m.reads = taskReads{layout: m.cfg.Topics.Layout(), topics: []string{"t"}}
 	measure := func() bool { return m.measure(t.Context(), m.last != nil) != nil } // probes whenever the meter allows it
 	p := client.Partition{Topic: "t"}
