@@ -29,6 +29,8 @@ type Progress struct {
 	Inputs []InputProgress
 	// Misses belongs to the proof of order in Inputs. It is nil if a lookup that finds no row needn't wait longer than other records.
 	Misses *Misses `json:",omitempty"`
+	// Stragglers is like Misses, but says which records have waited for the disorder bound of the inputs in [InputProgress.Sorted].
+	Stragglers *Misses `json:",omitempty"`
 	// Outputs is indexed by sink. It is empty if nothing is known.
 	Outputs []OutputProgress
 }
@@ -57,6 +59,8 @@ type InputProgress struct {
 	// Withheld describes the results that upstream operators were still holding, such as open windows. They aren't in any
 	// topic yet, so the guarantee of Due and Needed doesn't cover them. Withheld.Time is unused.
 	Withheld Watermark
+	// Sorted says whether the source's records come from inputs with a disorder bound.
+	Sorted SortedShare `json:",omitempty"`
 	// ClockEnds are the offsets below which all input from before [Progress.Clock] has arrived.
 	ClockEnds []int64 `json:",omitempty"`
 	// Ends are the end offsets in the last snapshot. Idle marks the partitions that were idle in that snapshot.
@@ -81,6 +85,16 @@ type InputProgress struct {
 	Lead   int64
 	Rising bool
 }
+
+// SortedShare says how many of the inputs that feed an ordered source have a disorder bound.
+type SortedShare uint8
+
+// The values of a [SortedShare].
+const (
+	NoneSorted SortedShare = iota
+	PartlySorted
+	AllSorted
+)
 
 // Writers combines the watermarks that the writers of a topic have committed.
 type Writers struct {

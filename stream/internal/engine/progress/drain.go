@@ -169,6 +169,7 @@ func (t *Tracker) ObserveDraining(s *Snapshot, horizons Horizons) plan.Progress 
 	t.Observe(s)
 	t.progress.Clock = plan.Clock{} // no deadline may overtake the postponed records, which a round takes for processed
 	t.clockRounds = nil
+	t.progress.Stragglers = nil // that wait can last as long as the idle time, which a drain doesn't wait for either
 	p := t.progress
 	if horizon > 0 {
 		t.limitDrain(s, p.Inputs)

@@ -19,7 +19,7 @@ func (l Limits) MissWait(p *plan.Physical) time.Duration {
 // producers' longest delay, so no lookup waits longer than that.
 func (l Limits) missMS(input plan.Source) int64 { return min(l.Miss.Milliseconds(), l.idleMS(input)) }
 
-// missTracker computes the [plan.Misses] of a sub-topology.
+// missTracker computes the [plan.Misses] of a sub-topology, either for missing rows or for stragglers.
 //
 // It remembers the recent end offsets of the ordered sources. If the orders ended at offset 40 five seconds ago, each order below
 // 40 has waited for five seconds, however many of them there are, and whichever process runs their task.
@@ -27,8 +27,9 @@ type missTracker struct {
 	app    string
 	sub    *plan.SubTopology
 	limits Limits
-	// rowInputs are the input topics from which a missing row can come.
-	rowInputs []plan.Source
+	// inputs are the input topics from which a slow record can come, and waitFor returns how many milliseconds it may take.
+	inputs  []plan.Source
+	waitFor func(input plan.Source) int64
 	// upstream lists the stages upstream of the ordered sources.
 	upstream [][]string
 
@@ -73,11 +74,11 @@ func (m *missTracker) observe(s *Snapshot, until int64) *plan.Misses {
 	return &plan.Misses{Waited: m.waited, BacklogWaited: until - wait}
 }
 
-// waitMS returns the longest wait for any input that can still receive a row.
+// waitMS returns the longest wait for any input that can still receive a record.
 func (m *missTracker) waitMS(s *Snapshot) (wait int64) {
-	for _, input := range m.rowInputs {
+	for _, input := range m.inputs {
 		if s.Fed[input.Name] != FeedEnded {
-			wait = max(wait, m.limits.missMS(input))
+			wait = max(wait, m.waitFor(input))
 		}
 	}
 	return wait

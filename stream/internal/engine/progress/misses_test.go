@@ -9,7 +9,8 @@ import (
 
 func newMissTracker() *missTracker {
 	rows := plan.Source{Name: "rows", Ordered: true}
-	return &missTracker{sub: &plan.SubTopology{Sources: []plan.Source{{Name: "orders", Ordered: true}, rows}}, limits: DefaultLimits, rowInputs: []plan.Source{rows}}
+	return &missTracker{sub: &plan.SubTopology{Sources: []plan.Source{{Name: "orders", Ordered: true}, rows}}, limits: DefaultLimits,
+		inputs: []plan.Source{rows}, waitFor: DefaultLimits.missMS}
 }
 
 // withOrders returns a snapshot in which the orders end at an offset.

@@ -24,8 +24,9 @@ type round struct {
 	// each repartition topic's watermark, merged over all snapshots that have served as targets.
 	first    *Snapshot
 	withheld map[string]plan.Watermark
-	// misses says which lookups had waited long enough when a proof of order got its first targets.
-	misses *plan.Misses
+	// misses says which lookups had waited long enough when a proof of order got its first targets. stragglers says the same
+	// about the wait for stragglers.
+	misses, stragglers *plan.Misses
 }
 
 // roundUntil starts a round for the input from before a wall time. The snapshot must include all of that input.

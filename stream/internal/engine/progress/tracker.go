@@ -17,6 +17,8 @@ type Limits struct {
 	Order time.Duration
 	// Miss is how long it waits for them if a lookup would otherwise find no row, see [plan.Misses].
 	Miss time.Duration
+	// Straggler caps its wait for an idle input with a disorder bound, see [plan.Progress.Stragglers].
+	Straggler time.Duration
 	// Idle is how long a quiet partition holds back watermarks, unless its source sets its own idle timeout.
 	Idle time.Duration
 	// Failover is how long producers may need to leave a silent leader, see [Failovers].
@@ -29,7 +31,7 @@ func (l Limits) idleMS(s plan.Source) int64 {
 }
 
 // DefaultLimits apply unless the app configures its own.
-var DefaultLimits = Limits{Order: 100 * time.Millisecond, Miss: 5 * time.Second, Idle: 30 * time.Second, Failover: 75 * time.Second}
+var DefaultLimits = Limits{Order: 100 * time.Millisecond, Miss: 5 * time.Second, Straggler: 30 * time.Second, Idle: 30 * time.Second, Failover: 75 * time.Second}
 
 // Tracker turns snapshots into the [plan.Progress] of one sub-topology. Package watermark explains its proofs. It is not
 // safe for concurrent use.
@@ -60,6 +62,10 @@ type Tracker struct {
 	// misses extends the proofs of order. latestMisses is its result for the current snapshot.
 	misses       missTracker
 	latestMisses *plan.Misses
+	// stragglers and latestStragglers do the same for idle inputs with a disorder bound. sorted is indexed by source.
+	stragglers       missTracker
+	latestStragglers *plan.Misses
+	sorted           []plan.SortedShare
 	// available is the wall time since which producers have been able to write all input, or 0 while they may be unable to.
 	available int64
 	last      int64 // when the last snapshot finished
@@ -104,7 +110,9 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 		t.merged = slices.Insert(t.merged, 0, commands)
 	}
 	t.ordered = t.merged[:len(t.merged)-1] // omit the task's own sources: it can't commit them until the proof is done
-	t.misses = missTracker{app: app, sub: t.sub, limits: limits, rowInputs: p.RowInputs(*t.sub), upstream: t.ordered}
+	t.misses = missTracker{app: app, sub: t.sub, limits: limits, inputs: p.RowInputs(*t.sub), waitFor: limits.missMS, upstream: t.ordered}
+	t.stragglers = missTracker{app: app, sub: t.sub, limits: limits, waitFor: limits.stragglerMS, upstream: t.ordered}
+	t.stragglers.inputs, t.sorted = sortedInputs(p, app, t.sub)
 	if t.sub.ReadsClock() {
 		t.beforeClock = p.BeforeClock(app, sub)
 	}
@@ -165,6 +173,7 @@ func (t *Tracker) Fail() {
 	t.orderRounds = nil
 	t.clockRounds = nil
 	t.misses.restart()
+	t.stragglers.restart()
 	t.available = 0
 }
 
@@ -218,14 +227,17 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 		t.proveClock(snapshot, inputs)
 	}
 	t.latestMisses = t.misses.observe(snapshot, snapshot.fedUntil(t.merged...))
+	t.latestStragglers = t.stragglers.observe(snapshot, snapshot.fedUntil(t.merged...))
 	next := &round{first: snapshot, stages: t.ordered, withheld: map[string]plan.Watermark{}}
 	if proven := t.orderRounds.advance(next, snapshot, t.advanceOrder); proven != nil {
 		t.progress.Misses = t.misses.complete(proven.misses, snapshot, t.Ended)
+		t.progress.Stragglers = t.stragglers.complete(proven.stragglers, snapshot, false)
 		for i, s := range t.sub.Sources {
 			topic := s.FullName(t.app)
 			if s.Ordered {
 				inputs[i].Due = proven.first.Ends(topic)
 				inputs[i].Needed = snapshot.Ends(topic)
+				inputs[i].Sorted = t.sorted[i]
 				inputs[i].Withheld = t.withheld(proven, s)
 			}
 		}
@@ -247,6 +259,9 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	t.progress.Snapshots++
 	t.progress.Inputs = inputs
 	t.progress.Ended = t.Ended
+	if t.Ended {
+		t.progress.Stragglers = nil
+	}
 	return t.progress
 }
 
@@ -274,6 +289,7 @@ func (t *Tracker) advanceOrder(r *round, snapshot *Snapshot) bool {
 		}
 		r.targets = snapshot
 		r.misses = t.latestMisses
+		r.stragglers = t.latestStragglers
 	}
 	passed := r.advance(snapshot)
 	if r.targets == snapshot && !passed {

@@ -26,6 +26,8 @@ type merge struct {
 	// isMissing is set if that head waits for a row. miss describes the latest head that has done so, see miss.go.
 	isMissing bool
 	miss      miss
+	// stragglersOf is the source from which that head awaits stragglers, or nil.
+	stragglersOf *source
 	// rowSources is mayRun's scratch list of the sources from which the head might still get a row.
 	rowSources []*source
 
@@ -124,6 +126,7 @@ func (m *merge) earliest() *source {
 // source is asked too, since a sorting input can receive an earlier record.
 func (m *merge) mayRun(c *candidate) bool {
 	m.isMissing = false
+	m.stragglersOf = nil
 	if c.postponed {
 		return false
 	}
@@ -133,6 +136,11 @@ func (m *merge) mayRun(c *candidate) bool {
 			continue
 		}
 		if !m.tryProof(s, c.turn.Time) {
+			m.await(s)
+			return false
+		}
+		if m.mayDeliverStraggler(s, c) {
+			m.stragglersOf = s
 			m.await(s)
 			return false
 		}

@@ -26,8 +26,23 @@ type miss struct {
 }
 
 // mayDeliverRow reports whether a source's proof still leaves room for a row that a head would wait for.
-func (m *merge) mayDeliverRow(s *source, c *candidate) bool {
-	misses := s.proof.Misses
+func (m *merge) mayDeliverRow(s *source, c *candidate) bool { return m.lacksWait(s, c, s.proof.Misses) }
+
+// mayDeliverStraggler reports whether a source's proof still leaves room for an earlier record within a declared disorder bound.
+//
+// Suppose that the prices have a bound of two seconds, and have been idle for an hour. A price from 12:00:00 may still arrive at 12:00:02,
+// so a sale from 12:00:01 waits for two seconds, as it would if the prices were busy.
+func (m *merge) mayDeliverStraggler(s *source, c *candidate) bool {
+	if s.proof.Stragglers == nil {
+		return false
+	}
+	sorted := s.proof.Inputs[s.index].Sorted
+	hasWaitedInSorter := s == c.source && sorted == plan.AllSorted
+	return sorted != plan.NoneSorted && !hasWaitedInSorter && m.lacksWait(s, c, s.proof.Stragglers)
+}
+
+// lacksWait reports whether a head has yet to complete one of the longer waits in a source's proof.
+func (m *merge) lacksWait(s *source, c *candidate, misses *plan.Misses) bool {
 	if misses == nil || s.hasExaminedAll() {
 		return false
 	}

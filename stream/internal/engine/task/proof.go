@@ -103,8 +103,8 @@ func (m *merge) offerProof(latest *plan.Progress) {
 		if s.proof.Snapshots == latest.Snapshots {
 			continue
 		}
-		isTooOldForMiss := m.isMissing && m.miss.rows == s
-		if s.hasExaminedNeeded(latest) || !m.hasDueRecord(&s.proof) || isTooOldForMiss {
+		needsLongerWait := m.stragglersOf == s || (m.isMissing && m.miss.rows == s)
+		if s.hasExaminedNeeded(latest) || !m.hasDueRecord(&s.proof) || needsLongerWait {
 			s.proof = *latest
 		}
 	}

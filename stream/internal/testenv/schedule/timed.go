@@ -7,11 +7,12 @@ import (
 )
 
 // limits returns how long the apps wait for quiet input. Only timed producers are slow by a known time, so only they get the real
-// wait for a missing row. At the other paces, that wait is short enough to end within [quietRounds].
+// waits for a missing row and for stragglers. At the other paces, those are short enough to end within [quietRounds].
 func (w *World) limits() progress.Limits {
 	limits := progress.DefaultLimits
 	if w.opts.Pace != Timed {
 		limits.Miss = 2 * limits.Order
+		limits.Straggler = 2 * limits.Order
 	}
 	return limits
 }
