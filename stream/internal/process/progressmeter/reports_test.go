@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/testenv/await"
 	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
+	"github.com/leatlog/leat/stream/internal/lifecycle/upstream"
 )
 
 func TestReportWithoutOffsetsKeepsThoseThatItReplaces(t *testing.T) {
@@ -32,6 +33,7 @@ func TestReportWithoutOffsetsKeepsThoseThatItReplaces(t *testing.T) {
 
 func TestProcessThatHasMeasuredAloneRingsForItsCommits(t *testing.T) {
 	m := &loop{Meter: &Meter{}, pace: &progress.Pace{}, series: &plantopic.Series{}, last: &progress.Snapshot{}, reports: &reports{}}
+	m.upstream = upstream.NewWatcher(upstream.Config{Plan: &plan.Physical{}, Now: time.Now})
 	m.heeds.Committed = true
 	m.forget()
 	m.ring()
