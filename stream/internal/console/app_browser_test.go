@@ -19,6 +19,7 @@ func TestBrowserFindsTheOperatorThatDropsRecords(t *testing.T) {
 	b.see("#dropped", "None")
 	now := time.Now()
 	a.sell("SE", "EUR", now)
+	a.sell("NO", "EUR", now) // confirms the partition's first time
 	a.sell("SE", "EUR", now.Add(-time.Hour))
 	b.follow(".graph .drops a", "") // without a reload
 	b.see("h1", "totals")

@@ -59,6 +59,7 @@ func plantProblems(f *fixture) {
 
 	now := time.Now()
 	a.sell("SE", "EUR", now)
+	a.sell("NO", "EUR", now) // confirms the partition's first time
 	a.sell("SE", "EUR", now.Add(-time.Hour))
 	a.sell("JP", "JPY", now)
 	a.sell("JP", "JPY", now)

@@ -222,7 +222,11 @@ func thirdIsLate(i int) plan.Record {
 // second one confirms the partition's time.
 func twoInThreeAreLate(i int) plan.Record {
 	next := plain(0)
-	if i == 2 || i == 3 || (i > 3 && i%3 != 0) {
+	isLate := i%3 != 0
+	if i <= 3 {
+		isLate = i >= 2
+	}
+	if isLate {
 		next.Timestamp -= time.Hour.Milliseconds()
 	}
 	return next
