@@ -116,7 +116,7 @@ func TestBrowserFindsEachProblemFromTheOverview(t *testing.T) {
 		b.see(c.where, c.evidence)
 	}
 	b.visit("/apps")
-	b.see("table tr:has([href$=revenue])", "1 problem") // late records and the hot key are hints
+	b.see("table tr:has([href$=revenue])", "2 problems") // dead letters and late records; the hot key is a hint
 	if b.Eval(`!!document.querySelector("table .good")`) == true {
 		t.Error("an app with problems is green")
 	}
