@@ -162,8 +162,8 @@ func (t *Tracker) follow(ctx context.Context, at progress.Position, to []string)
 			p = &proof{Wait: progress.NewWait(v.flow, at, to), layout: v.layout}
 		}
 		passed := len(p.Ends)
-		lacking, done := p.Observe(v.Snapshot)
-		if p.First == v.Snapshot {
+		lacking, done := p.Observe(v.snapshot)
+		if p.First == v.snapshot {
 			p.began = v.began
 		}
 		if done {
@@ -174,7 +174,7 @@ func (t *Tracker) follow(ctx context.Context, at progress.Position, to []string)
 			began = time.Now()
 		}
 		pause.For(ctx, untilNextRead(began, time.Now()))
-		processed := v.Processed(lacking)
+		processed := v.snapshot.Processed(lacking)
 		if v, err = t.views.Fresh(ctx); err != nil {
 			return nil, fmt.Errorf("app %q has processed partition %s up to offset %d, and not yet up to %d: %w", t.app, partitionOf(lacking), processed, lacking.Offset, err)
 		}

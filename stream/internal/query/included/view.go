@@ -16,7 +16,8 @@ import (
 
 // view is a snapshot with the layout to which it refers. It does not change.
 type view struct {
-	*progress.Snapshot
+	// snapshot isn't embedded, because each program would then compile a wrapper for each of its methods.
+	snapshot *progress.Snapshot
 	*layout
 	began time.Time
 }
@@ -105,7 +106,7 @@ func (v *view) check(app string, at progress.Position) error {
 	case at.Partition < 0 || at.Partition >= topic.partitions:
 		return fmt.Errorf("%w: topic %q has %d partitions and no partition %d", ErrInvalid, at.Topic, topic.partitions, at.Partition)
 	}
-	if end := v.Topics[at.Topic][at.Partition].End; at.Offset < 0 || at.Offset > end {
+	if end := v.snapshot.Topics[at.Topic][at.Partition].End; at.Offset < 0 || at.Offset > end {
 		return fmt.Errorf("%w: partition %s ends at offset %d and has no offset %d", ErrInvalid, partitionOf(at), end, at.Offset)
 	}
 	return nil
