@@ -113,37 +113,41 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 	slow.Test(t)
 	t.Parallel()
 	c, client := clusterWithOrders(t)
+	// The survivor must know that it has left the ISR. Only the controller is certain to have that record when it stops.
+	first := c.Controller()
+	survivor, second, third := c.Node(first), c.Node((first+1)%3), c.Node((first+2)%3)
+	addrs := []string{survivor.Addr(), second.Addr(), third.Addr()}
 	await.True(t, "the survivor to store its high watermark", func() bool {
-		stored, _ := os.ReadFile(filepath.Join(c.Node(0).Config().DataDir, "replication-offset-checkpoint"))
+		stored, _ := os.ReadFile(filepath.Join(survivor.Config().DataDir, "replication-offset-checkpoint"))
 		return strings.Contains(string(stored), "orders 0 8 ")
 	})
-	c.Node(0).Stop()
-	newTopic(t, "later", 1, 2, nil, c.Addrs()[1:]...)
-	later := &steady{t: t, client: quickProducer(t, c.Addrs()[1:], "later")}
+	survivor.Stop()
+	newTopic(t, "later", 1, 2, nil, addrs[1:]...)
+	later := &steady{t: t, client: quickProducer(t, addrs[1:], "later")}
 	later.produce()
 	usedID, _, err := later.client.ProducerID(clusterContext(t))
 	noError(t, err)
-	missed := &steady{t: t, client: quickProducer(t, c.Addrs()[1:], "orders")}
+	missed := &steady{t: t, client: quickProducer(t, addrs[1:], "orders")}
 	missed.produce()
-	usedEpoch := metadataAt(t, c.Node(1).Addr())("orders")[0].Partitions[0].LeaderEpoch
-	c.Node(1).Kill()
-	c.Node(2).Kill()
+	usedEpoch := metadataAt(t, second.Addr())("orders")[0].Partitions[0].LeaderEpoch
+	second.Kill()
+	third.Kill()
 
-	if report := recoverQuorum(t, c.Node(0).Config().DataDir); !strings.Contains(report, "no surviving replica was in sync:\n    orders: 0\n") {
+	if report := recoverQuorum(t, survivor.Config().DataDir); !strings.Contains(report, "no surviving replica was in sync:\n    orders: 0\n") {
 		t.Errorf("the report doesn't name the partition that may lack records:\n%s", report)
 	}
-	c.Restart(0)
-	shown := metadataAt(t, c.Node(0).Addr())
+	c.Restart(first)
+	shown := metadataAt(t, survivor.Addr())
 	await.True(t, "the survivor to lead", func() bool { return shown("orders")[0].Partitions[0].Leader >= 0 })
-	(&steady{t: t, addrs: c.Addrs()[:1], topic: "orders", produced: client.produced}).check() // although too few replicas are in sync
+	(&steady{t: t, addrs: addrs[:1], topic: "orders", produced: client.produced}).check() // although too few replicas are in sync
 	if epoch := shown("orders")[0].Partitions[0].LeaderEpoch; epoch <= usedEpoch {
 		t.Errorf("leader epoch %d, but %d was used before", epoch, usedEpoch)
 	}
-	if id, _, err := quickProducer(t, c.Addrs()[:1], "orders").ProducerID(clusterContext(t)); err != nil || id <= usedID {
+	if id, _, err := quickProducer(t, addrs[:1], "orders").ProducerID(clusterContext(t)); err != nil || id <= usedID {
 		t.Errorf("producer ID %d, but %d was used before: %v", id, usedID, err)
 	}
 	// The old logs of this name now look like those of a deleted topic.
-	_, err = admin(t, c.Addrs()[0]).CreateTopic(clusterContext(t), 1, 3, nil, "later")
+	_, err = admin(t, addrs[0]).CreateTopic(clusterContext(t), 1, 3, nil, "later")
 	noError(t, err)
 
 	rejoin := func(old *brokertest.Broker) {
@@ -156,19 +160,19 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 			})
 		}
 	}
-	wantOutdated(t, c.Node(1), "the quorum has been recovered without it")
-	rejoin(c.Node(1))
+	wantOutdated(t, second, "the quorum has been recovered without it")
+	rejoin(second)
 	client.produce()
 	client.produce()
-	client.addrs = c.Addrs()[:2]
+	client.addrs = addrs[:2]
 	client.check()
 
 	// The last node returns so late that the leader has deleted every offset at which the two logs could be compared.
 	deleted, err := admin(t, client.addrs...).DeleteRecords(clusterContext(t), kadm.Offsets{"orders": {0: {Topic: "orders", At: 20}}})
 	noError(t, err)
 	noError(t, deleted.Error())
-	rejoin(c.Node(2))
-	awaitReplicas(t, c.Node(0).Addr(), "orders")
+	rejoin(third)
+	awaitReplicas(t, survivor.Addr(), "orders")
 }
 
 func TestPartitionWithoutSurvivorWaitsForTheOperator(t *testing.T) {
