@@ -156,7 +156,7 @@ func TestAppNamesThePartitionThatHoldsBackAWatermark(t *testing.T) {
 	})
 	a.until("/apps/revenue", `partition 1 of <a href="/topics/sales/partitions">`)
 	a.until("/apps/revenue/operators", "3 h ago")
-	a.until("/apps/revenue", `aria-label="From 180 min to`) // the chart
+	a.until("/apps/revenue", `at most 180 min"`) // the chart, whose first point may be from before both partitions had a time
 }
 
 func TestAppShowsTheProgressOfCatchingUp(t *testing.T) {
