@@ -115,7 +115,8 @@ func (j *job) nextRounds(n int) (inputs []input) {
 		}
 		j.now += roundPeriod
 	}
-	inputs = append(inputs, input{round.closing, j.now})
+	closing := input{round.closing, j.now}
+	inputs = append(inputs, closing, closing) // the second block confirms the step in time
 	j.now += roundPeriod
 	return inputs
 }
