@@ -118,7 +118,7 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 	survivor, second, third := c.Node(first), c.Node((first+1)%3), c.Node((first+2)%3)
 	addrs := []string{survivor.Addr(), second.Addr(), third.Addr()}
 	await.True(t, "the survivor to store its high watermark", func() bool {
-		stored, _ := os.ReadFile(filepath.Join(survivor.Config().DataDir, "replication-offset-checkpoint"))
+		stored, _ := os.ReadFile(filepath.Join(survivor.Config().DataDir, "replication-offset-checkpoint")) // the file may not exist yet
 		return strings.Contains(string(stored), "orders 0 8 ")
 	})
 	survivor.Stop()
