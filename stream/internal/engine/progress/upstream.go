@@ -169,8 +169,8 @@ func supplied(s *Snapshot, links []*link) *Snapshot {
 	held.Supplied = map[string]Supply{}
 	for _, l := range links {
 		supply := Supply{Until: l.until, Behind: l.backlog.exists, IsPrompt: l.isPrompt}
-		if l.isAbandoned {
-			supply = Supply{Until: FeedEnded, IsPrompt: true}
+		if l.isAbandoned { // an app that holds records back may only seem stalled, so the reader's idle time still applies
+			supply = Supply{Until: FeedEnded, IsPrompt: !l.isDelayed}
 		}
 		if other, isShared := held.Supplied[l.output]; isShared {
 			supply = Supply{Until: min(supply.Until, other.Until), Behind: supply.Behind || other.Behind, IsPrompt: supply.IsPrompt && other.IsPrompt}

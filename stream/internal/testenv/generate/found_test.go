@@ -806,3 +806,17 @@ func TestAddedTableThatARebuildFills(t *testing.T) {
 		Input: []model.Event{{Key: "a", Value: "v1", Time: 1002}, {Key: "a", Value: "v3", Time: 1065}},
 	})
 }
+
+// The first app holds its last record for stragglers, which takes longer than the second app waits for its progress.
+func TestReaderAwaitsARecordThatAnotherAppSorts(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 500,
+		Program: model.Program{
+			0: {Op: "From", Salt: 484, Disorder: 1},
+			1: {Op: "Cut", In: []int{0}},
+			2: {Op: "GroupByKey", In: []int{1}, Salt: 441},
+			3: {Op: "Aggregate", In: []int{2}, Salt: 705, TTL: 8, Fold: "First"},
+			4: {Op: "To", In: []int{3}, Salt: 414},
+		},
+	})
+}
