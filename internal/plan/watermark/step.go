@@ -48,6 +48,9 @@ func NewStep(p PartitionTime, g plan.Guards) Step { return Step{guards: g, befor
 // Add looks at the next record. Call it until the verdict is no longer Undecided.
 func (s *Step) Add(eventTime, written int64, hasSameKey bool) Verdict {
 	if eventTime == plan.NoTime || s.guards.IsAhead(eventTime, written) {
+		if hasSameKey && s.now.Latest() < s.before.Jump { // the record takes the partition's time, and so has the earlier turn
+			return Wrong
+		}
 		return Undecided
 	}
 	s.now, _ = s.now.After(eventTime, written, s.guards)

@@ -820,3 +820,19 @@ func TestReaderAwaitsARecordThatAnotherAppSorts(t *testing.T) {
 		},
 	})
 }
+
+// The deletion moves no time, so it takes the straggler's. It must still come after its key's earlier record.
+func TestRecordWithoutATimeKeepsItsPlaceAfterAStep(t *testing.T) {
+	check(t, Case{
+		Partitions: 1, Tail: 500,
+		Program: model.Program{
+			0: {Op: "From", Salt: 252, MovesTime: true, Jump: 15},
+			1: {Op: "To", In: []int{0}, Salt: 487},
+		},
+		Input: []model.Event{
+			{Key: "c", Value: "v31", Time: 1263, Ahead: 50},
+			{Key: "a", Value: "v36", Time: 1216},
+			{Key: "c", Time: 1218},
+		},
+	})
+}

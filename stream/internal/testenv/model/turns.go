@@ -134,7 +134,11 @@ func (s *Step) findWrongClock(confirmed int64, records []*Turn) (next int64, las
 	reached, pending := confirmed, step.Time
 	for i := 1; i < len(records) && i <= lookahead; i++ {
 		r := records[i]
+		hasSameKey := r.Key != "" && r.Key == step.Key
 		if !s.movesTime(r.Event) {
+			if hasSameKey && max(reached, pending) < step.Time {
+				return next, i, true
+			}
 			continue
 		}
 		reached = s.vouchedFor(reached, pending, r.Time)
@@ -153,7 +157,7 @@ func (s *Step) findWrongClock(confirmed int64, records []*Turn) (next int64, las
 		if next == noTime {
 			next = r.Time
 		}
-		if timeGoesOn || (r.Key != "" && r.Key == step.Key) {
+		if timeGoesOn || hasSameKey {
 			return next, i, true
 		}
 	}
