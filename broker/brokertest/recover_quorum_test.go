@@ -115,7 +115,9 @@ func TestOldVotersReturnAfterAStaleRecovery(t *testing.T) {
 	c, client := clusterWithOrders(t)
 	// The survivor must know that it has left the ISR. Only the controller is certain to have that record when it stops.
 	first := c.Controller()
-	survivor, second, third := c.Node(first), c.Node((first+1)%3), c.Node((first+2)%3)
+	survivor := c.Node(first)
+	second := c.Node((first + 1) % 3)
+	third := c.Node((first + 2) % 3)
 	addrs := []string{survivor.Addr(), second.Addr(), third.Addr()}
 	await.True(t, "the survivor to store its high watermark", func() bool {
 		stored, _ := os.ReadFile(filepath.Join(survivor.Config().DataDir, "replication-offset-checkpoint")) // the file may not exist yet
