@@ -181,6 +181,7 @@ func TestInnerJoinAcceptsAnIdlePartition(t *testing.T) {
 		if d.Dropped("pairs", "unmatched") == 0 {
 			t.Error("the join reports no unmatched records while it keeps them for an idle partition")
 		}
+		d.Advance(11 * time.Minute)
 		upload(d.Input(replies), 10, 10) // more than a week behind
 		upload(d.Input(replies), 30, 40)
 		pause()
@@ -198,6 +199,41 @@ func TestInnerJoinAcceptsAnIdlePartition(t *testing.T) {
 		}
 		if dropped := d.Dropped("pairs", "window-closed"); !maps.Equal(got, want) || dropped != 1 {
 			t.Errorf("restarts: %t: %d records were dropped, want 1; the pairs are %s", restarts, dropped, strings.Join(slices.Sorted(maps.Keys(got)), " "))
+		}
+	}
+}
+
+// An app has been waiting for input. Then a month of each topic is loaded, one after the other.
+func TestHistoryIsLoadedTopicByTopic(t *testing.T) {
+	const last = 30 * 24
+	pair := func(a, b string) string { return a + "+" + b }
+	load := func(top *topology.Topology, pause time.Duration) *streamtest.Driver {
+		d := streamtest.New(t, top)
+		d.Advance(time.Hour)
+		upload(d.Input(uploads), 0, last)
+		d.Advance(pause)
+		upload(d.Input(replies), 0, last/2)
+		d.Advance(pause)
+		upload(d.Input(replies), last/2+1, last)
+		return d
+	}
+
+	top := topology.New()
+	top.From(uploads).Join("pairs", top.From(replies), topology.Within(0), pair).To(uploadPairs)
+	for _, pause := range []time.Duration{3 * time.Second, 8 * time.Minute} {
+		if pairs := len(load(top, pause).Output(uploadPairs).Read()); pairs != last+1 {
+			t.Errorf("an inner join with pauses of %v has %d pairs, want %d", pause, pairs, last+1)
+		}
+	}
+
+	top = topology.New()
+	both := top.From(uploads).Merge(top.From(replies))
+	both.GroupBy("by-customer", func(string) string { return "ann" }).Window(topology.Tumbling(time.Hour)).
+		Count("sums", topology.OnWindowClose()).To(uploadSums)
+	got := latestCounts{}.update(load(top, 3*time.Second).Output(uploadSums))
+	for hour := range last {
+		if got.inHour(hour) != 2 {
+			t.Fatalf("the final window of hour %d has %d records, want 2", hour, got.inHour(hour))
 		}
 	}
 }

@@ -57,6 +57,8 @@ type Tracker struct {
 	// orderRounds are the running proofs of order, and clockRounds those that will advance Progress.Clock.
 	orderRounds, clockRounds rounds
 	quiet                    map[string][]quiet
+	// isEmpty is set for each of the app's input topics until a snapshot shows a record in it.
+	isEmpty map[string]bool
 	// written tracks the upstream repartition topics and the sub-topology's own outputs, by full name.
 	written map[string]*written
 	// misses extends the proofs of order. latestMisses is its result for the current snapshot.
@@ -104,6 +106,12 @@ func (a *aging) observe(partitionTime, now, wait int64) {
 // NewTracker returns the tracker of a sub-topology.
 func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	t := &Tracker{plan: p, app: app, sub: &p.SubTopologies[sub], limits: limits, quiet: map[string][]quiet{}}
+	t.isEmpty = map[string]bool{}
+	for _, s := range p.Sources() {
+		if !s.Internal && !s.Redrive {
+			t.isEmpty[s.FullName(app)] = true
+		}
+	}
 	t.all = p.Upstream(app, sub, func(plan.Source) bool { return true })
 	t.merged = p.Upstream(app, sub, func(s plan.Source) bool { return s.Ordered })
 	if commands := p.CommandsToAwait(sub, t.merged); commands != nil {
@@ -193,6 +201,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	if t.available == 0 {
 		t.available = snapshot.Ended // not Began, which may be during the outage
 	}
+	t.restartEmptyPartitions(snapshot)
 	inputs := make([]plan.InputProgress, len(t.sub.Sources))
 	copy(inputs, t.progress.Inputs)
 	idle := idleness{t, snapshot, map[string]bool{}}

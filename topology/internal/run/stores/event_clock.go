@@ -55,6 +55,7 @@ type EventClock struct {
 	passed int64
 	// awaited limits the time by which rows expire, see [EventClock.KeepForIdle].
 	awaited int64
+	laggard laggard
 	// lostGrace is by how much deploys have shortened an aggregation's grace period, and overdue is the turn for the results that
 	// this has made overdue.
 	lostGrace int64

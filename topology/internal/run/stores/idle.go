@@ -1,6 +1,8 @@
 package stores
 
 import (
+	"time"
+
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/topology/internal/run"
 )
@@ -17,12 +19,12 @@ import (
 
 // Target returns the time to which an aggregation's clock may advance, given its watermark. Call it in [run.Timed.Follow].
 func (c *EventClock) Target(watermark int64) int64 {
-	time := c.TimeAt(watermark)
+	target := c.TimeAt(watermark)
 	if c.node.Final() {
-		return time
+		return target
 	}
-	c.passed = max(c.passed, time)
-	return min(time, c.TimeForIdle(c.i.Time.Awaited(watermark)))
+	c.passed = max(c.passed, target)
+	return min(target, c.TimeForIdle(c.i.Time.Awaited(watermark)))
 }
 
 // reached returns the time that the clock would show if it didn't wait for idle partitions.
@@ -30,15 +32,41 @@ func (c *EventClock) reached() int64 { return max(c.Time, c.passed) }
 
 // KeepForIdle makes rows expire only when idle partitions no longer need them. Call it before Open, and then call
 // [EventClock.FollowIdle] with each watermark.
-func (c *EventClock) KeepForIdle() { c.awaited = plan.NoTime }
+func (c *EventClock) KeepForIdle() {
+	c.awaited = plan.NoTime
+	c.laggard = laggard{firm: plan.NoTime, since: c.i.Ctx.WallTime()}
+}
 
 // FollowIdle notes how far idle partitions have come. If that lets rows expire which were kept for them, it requests a commit.
 func (c *EventClock) FollowIdle(watermark int64) {
-	c.awaited = max(c.awaited, c.At(c.i.Time.Awaited(watermark)))
+	awaited := c.laggard.awaited(c.i.Time.Firm(), c.i.Time.Awaited(watermark), c.i.Ctx.WallTime())
+	c.awaited = max(c.awaited, c.At(awaited))
 	keptRows := c.cutoff < c.storedActual-c.Retention && c.cutoff <= c.i.Ctx.StreamTime()
 	if keptRows && c.Cutoff()-c.cutoff >= max(c.Step, c.Retention/16) {
 		c.i.Ctx.Changed()
 	}
+}
+
+// laggard is the partition that is furthest behind in an inner stream join.
+//
+// If someone loads a year of orders, and a few minutes later the year's payments, a week of event time passes in seconds. So the join
+// gives up on a partition only once it has been more than a week behind for [laggardWait], without advancing.
+type laggard struct {
+	// firm is the laggard's time. since is the wall time at which it last advanced, or was less than a week behind.
+	firm, since int64
+}
+
+const laggardWait = 10 * time.Minute
+
+// awaited returns the earliest stamp time that the join still expects. limit is the result of [run.EventTime.Awaited].
+func (l *laggard) awaited(firm, limit, now int64) int64 {
+	if firm > l.firm || limit <= firm {
+		*l = laggard{firm: firm, since: now}
+	}
+	if now-l.since < laggardWait.Milliseconds() {
+		return firm
+	}
+	return limit
 }
 
 // Outdated returns the time up to which rows would have expired if none were kept for idle partitions.
