@@ -133,6 +133,9 @@ func (m *merge) mayRun(c *candidate) bool {
 	m.rowSources = m.rowSources[:0]
 	for _, s := range m.ordered {
 		if !s.orderedInput().mayPrecede(c.turn, s == c.source) {
+			if s.hasSkippedIdle(c.turn) && m.mayDeliverRow(s, c) {
+				m.rowSources = append(m.rowSources, s)
+			}
 			continue
 		}
 		if !m.tryProof(s, c.turn.Time) {

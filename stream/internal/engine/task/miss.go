@@ -8,7 +8,7 @@ import "github.com/leatlog/leat/internal/plan"
 // until one of these happens:
 //
 //   - Its row arrives. The row has the earlier turn, so it runs first.
-//   - The table's source passes the head's turn, so that no earlier row can follow.
+//   - All partitions that feed the table pass the head's turn, so that no earlier row can follow.
 //   - A proof shows that the head has waited for several seconds, see [plan.Misses].
 //
 // The head waits before any operator has seen it, like every other record that waits for its turn. So the wait needs no store and
@@ -27,6 +27,12 @@ type miss struct {
 
 // mayDeliverRow reports whether a source's proof still leaves room for a row that a head would wait for.
 func (m *merge) mayDeliverRow(s *source, c *candidate) bool { return m.lacksWait(s, c, s.proof.Misses) }
+
+// hasSkippedIdle reports whether a repartition topic has passed a turn only by leaving an idle partition behind. A slow row can
+// still come from that partition.
+func (s *source) hasSkippedIdle(turn plan.Turn) bool {
+	return s.spec.Internal && s.mayPrecedeFrom(s.input.firm(), turn)
+}
 
 // mayDeliverStraggler reports whether a source's proof still leaves room for an earlier record within a declared disorder bound.
 //

@@ -39,7 +39,12 @@ func repartitionedLookup(top *topology.Topology) {
 // newShop returns a shop that hasn't started.
 func newShop(t *testing.T, program func(*topology.Topology)) shop {
 	t.Helper()
-	w, err := schedule.NewWorld(build(t, program), nil, 1, schedule.Options{Calm: true, Pace: schedule.Timed})
+	return newPartitionedShop(t, program, nil)
+}
+
+func newPartitionedShop(t *testing.T, program func(*topology.Topology), partitions map[string]int32) shop {
+	t.Helper()
+	w, err := schedule.NewWorld(build(t, program), partitions, 1, schedule.Options{Calm: true, Pace: schedule.Timed})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,6 +112,26 @@ func TestMissWaitsForAnOlderRow(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The table's watermark has left its second partition behind, and the first one is busy.
+func TestMissWaitsForARowFromAnIdlePartition(t *testing.T) {
+	s := newPartitionedShop(t, repartitionedLookup, map[string]int32{"cities": 2})
+	s.Start()
+	keepBusy := func(d time.Duration) {
+		for end := s.Now().Add(d); s.Now().Before(end); s.Settle(0) {
+			s.write("cities", "other", "Rome", s.Now())
+		}
+	}
+	keepBusy(40 * time.Second)
+	ordered := s.Now()
+	s.write("orders", "ann", "order", ordered)
+	s.write("orders", "bob", "order", ordered)
+	keepBusy(3 * time.Second)
+	s.expect("")
+	s.Write("cities", 1, at(ordered.UnixMilli(), "ann", "Oslo"))
+	keepBusy(4 * time.Second)
+	s.expect("Oslo ?")
 }
 
 func TestMissKeepsWaitingAfterARestart(t *testing.T) {
