@@ -2,6 +2,7 @@ package task
 
 import (
 	"bytes"
+	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -158,6 +159,21 @@ func (in *topicInput) judgeStep(h *examinedHead) {
 	if h.isUndecided() {
 		in.buffer.retain()
 	}
+}
+
+// isTrustedAheadOfClock reports whether a record runs at a time in the future, because no record has come to contradict it.
+func (in *topicInput) isTrustedAheadOfClock(r *plan.Record) bool {
+	h := &in.examined
+	return h.isStep && h.state == lastRecords && in.isExamined(r) && in.host.aheadOfClock(h.turn) > in.spec.Guards.JumpMS
+}
+
+// warnOfFutureTime names such a record, so that users can find the cause if later records turn out to be late.
+func (in *topicInput) warnOfFutureTime(r *plan.Record, eventTime int64) {
+	ahead := time.Duration(in.host.aheadOfClock(eventTime)) * time.Millisecond
+	in.host.warn(in.spec.Operator, fmt.Errorf("the event time %s at %s-%d@%d is %v ahead of the clock, and no record has followed to contradict it; "+
+		"timers up to that time fire now, and final windows will close if the partition becomes idle: "+
+		"check the producer's clock, or reject such records with MaxAhead",
+		plan.TimeText(eventTime), in.topic, in.fetchedPartition(), r.Offset, ahead.Round(time.Second)))
 }
 
 // lookAhead shows the fetched records after the head to a step, until they lead to a verdict. mayLearnMore is set if fetching further

@@ -168,6 +168,8 @@ func (in *topicInput) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	in.time = after
 	if doubt != watermark.NoDoubt && in.spec.Timed {
 		in.warnOfClock(r, eventTime, doubt)
+	} else if in.isTrustedAheadOfClock(r) {
+		in.warnOfFutureTime(r, eventTime)
 	}
 	return in.stampAt(turn, r)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -92,6 +93,10 @@ func TestFastClockClosesNoWindows(t *testing.T) {
 
 				if got := w.values("out"); !slices.Contains(got, "k/a+k/b") || !slices.Contains(got, "k/fast") {
 					t.Errorf("the results are %q, want k/a+k/b and k/fast among them", got)
+				}
+				namesRecord := func(warning string) bool { return strings.Contains(warning, "events-0@2") }
+				if !slices.ContainsFunc(w.warnings, namesRecord) {
+					t.Errorf("no warning names the fast record: %q", w.warnings)
 				}
 				if waitsLongEnough := pause < 3*time.Second; waitsLongEnough && w.surprises > 0 {
 					t.Errorf("%d records were counted as out of order", w.surprises)
