@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/leatlog/leat/internal/sealed"
+	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/streamtest"
 	"github.com/leatlog/leat/topology"
 )
@@ -70,10 +72,16 @@ func TestWindowsAwaitTheResultsOfAShorterWait(t *testing.T) {
 				Count("hours", topology.OnWindowClose()).DropWindow().To(joinTotals)
 			return top
 		}
-		for _, partitions := range []int32{1, 3} {
-			t.Run(fmt.Sprint(name, " ", partitions), func(t *testing.T) {
-				d := streamtest.New(t, program(time.Hour), streamtest.Partitions(partitions))
+		for _, c := range []struct {
+			partitions int32
+			isUpgrade  bool
+		}{{1, false}, {3, false}, {3, true}} {
+			t.Run(fmt.Sprint(name, " ", c), func(t *testing.T) {
+				d := streamtest.New(t, program(time.Hour), streamtest.Partitions(c.partitions))
 				sendAt(d, "a61 b100 c115 z124 z125")
+				if c.isUpgrade {
+					storeManifestWithoutWaits(t, d)
+				}
 				mustDeploy(t, d, program(time.Minute))
 				for _, r := range []string{"z126", "d127", "z170", "z180", "z300", "z301"} {
 					sendAt(d, r)
@@ -86,5 +94,22 @@ func TestWindowsAwaitTheResultsOfAShorterWait(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// storeManifestWithoutWaits replaces the app's manifest by the one that Leat 0.3 would have stored.
+func storeManifestWithoutWaits(t *testing.T, d *streamtest.Driver) {
+	cluster := sealed.Open(d).Cluster()
+	old := cluster.Manifest.Clone()
+	for i := range old.Stores {
+		old.Stores[i].WaitMS = 0
+	}
+	stored, err := old.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cluster.Manifest, err = manifest.Decode(stored)
+	if err != nil {
+		t.Fatal(err)
 	}
 }

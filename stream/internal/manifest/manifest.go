@@ -164,6 +164,7 @@ func (m *Manifest) UnmarshalJSON(data []byte) error {
 	if err := m.convertLedger(data); err != nil {
 		return err
 	}
+	m.convertWaits()
 	draft{&m.Description}.linkOperators()
 	for _, stores := range [][]Store{m.Stores, m.RetiredStores} {
 		for i := range stores {

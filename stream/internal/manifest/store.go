@@ -23,7 +23,7 @@ type Store struct {
 	RetentionMS  int64         `json:"retention_ms,omitempty"`
 	Windows      *plan.Windows `json:"windows,omitempty"`
 	TTL          plan.TTL      `json:"ttl,omitzero"`
-	// WaitMS is [plan.Operator.WaitMS]. Releases before 0.4 didn't record it.
+	// WaitMS is [plan.Operator.WaitMS]. For releases before 0.4, see [Manifest.convertWaits].
 	WaitMS int64 `json:"wait_ms,omitempty"`
 	// Changelog is the topic, or "" if the store has none.
 	Changelog string `json:"changelog,omitempty"`
