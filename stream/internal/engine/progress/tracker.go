@@ -60,7 +60,8 @@ type Tracker struct {
 	// isEmpty is set for each of the app's input topics until a snapshot shows a record in it.
 	isEmpty map[string]bool
 	// written tracks the upstream repartition topics and the sub-topology's own outputs, by full name.
-	written map[string]*written
+	written  map[string]*written
+	entities entityBacklogs
 	// misses extends the proofs of order. latestMisses is its result for the current snapshot.
 	misses       missTracker
 	latestMisses *plan.Misses
@@ -114,10 +115,9 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 	}
 	t.all = p.Upstream(app, sub, func(plan.Source) bool { return true })
 	t.merged = p.Upstream(app, sub, func(s plan.Source) bool { return s.Ordered })
-	if commands := p.CommandsToAwait(sub, t.merged); commands != nil {
-		t.merged = slices.Insert(t.merged, 0, commands)
-	}
+	t.entities = newEntityBacklogs(p)
 	t.ordered = t.merged[:len(t.merged)-1] // omit the task's own sources: it can't commit them until the proof is done
+	t.ordered = t.entities.before(t.ordered, slices.Concat(t.merged...))
 	t.misses = missTracker{app: app, sub: t.sub, limits: limits, inputs: p.RowInputs(*t.sub), waitFor: limits.missMS, upstream: t.ordered}
 	t.stragglers = missTracker{app: app, sub: t.sub, limits: limits, waitFor: limits.stragglerMS, upstream: t.ordered}
 	t.stragglers.inputs, t.sorted = sortedInputs(p, app, t.sub)
@@ -163,6 +163,12 @@ func readsClockBehindCalls(sub *plan.SubTopology) bool {
 
 // Topics returns the full names of the topics that a snapshot must have.
 func (t *Tracker) Topics() []string {
+	awaited := t.awaitedTopics()
+	return sortedSet(slices.Concat(awaited, t.entities.commandsFor(awaited)))
+}
+
+// awaitedTopics returns the topics for whose writers the tasks may wait.
+func (t *Tracker) awaitedTopics() []string {
 	topics := slices.Concat(slices.Concat(t.all, t.merged, t.beforeClock)...)
 	for _, s := range t.sub.Sources {
 		topics = append(topics, s.Leaders...)
@@ -265,6 +271,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 		t.available = 0
 	}
 	t.progress.Confirmed = snapshot.confirmed(t.all)
+	t.entities.previous = snapshot
 	t.progress.Snapshots++
 	t.progress.Inputs = inputs
 	t.progress.Ended = t.Ended
@@ -345,7 +352,7 @@ type idleness struct {
 
 // update determines which partitions are idle, in a source and everything upstream of it.
 //
-// An input partition is idle once it has had no unprocessed records for the idle time, unless its feed is behind. A
+// An input partition is idle once it has had no unprocessed records for the idle time, unless its feed or entity is behind. A
 // repartition topic's partition is idle if it has no unprocessed records and all writers are idle.
 func (d idleness) update(s plan.Source) {
 	topic := s.FullName(d.app)
@@ -381,8 +388,9 @@ func (d idleness) update(s plan.Source) {
 		if d.holdsClock && s.DisorderMS > 0 {
 			q.aging.observe(in.Seen, fedUntil, max(wait, s.DisorderMS))
 		}
-		q.idle = drained && !expectsMore && fedUntil-q.since >= wait
-		if drained && !expectsMore && !q.idle {
+		isQuiet := drained && !expectsMore && !d.entities.mayWrite(d.snapshot, topic, i)
+		q.idle = isQuiet && fedUntil-q.since >= wait
+		if isQuiet && !q.idle {
 			d.idleAt = plan.EarlierDue(d.idleAt, q.since+wait)
 		}
 	}

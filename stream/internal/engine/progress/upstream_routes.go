@@ -199,7 +199,7 @@ func AwaitedInputs(p *plan.Physical, app string) []string {
 	var awaited []string
 	for _, sub := range p.SubTopologies {
 		if sub.NeedsProgress() {
-			awaited = append(awaited, NewTracker(p, app, sub.ID, Limits{}).Topics()...)
+			awaited = append(awaited, NewTracker(p, app, sub.ID, Limits{}).awaitedTopics()...)
 		}
 	}
 	return slices.DeleteFunc(ForeignInputs(p), func(topic string) bool { return !slices.Contains(awaited, topic) })
