@@ -12,8 +12,13 @@ import (
 // findEntitiesThatWait sets AwaitsUpstream for each entity whose late messages should wait for earlier input. Package eventsource
 // explains why they wait.
 //
-// A message that waits is decided only after the entity's clock has advanced. By then, the app's other clocks have advanced too,
-// so the message's effects could miss a deadline downstream. An entity that is upstream of another deadline therefore doesn't wait.
+// A message that waits is decided only after the entity's clock has advanced, and its effects must not miss a deadline downstream.
+// Clocks downstream stay before the waiting message, as they do before any timer upstream. That isn't enough for two kinds of
+// deadline, so an entity that is upstream of one doesn't wait:
+//
+//   - A deadline that leads back to the entity. The two clocks would have to take turns for each message, and might never catch up
+//     after downtime.
+//   - A deadline behind the entity's events topic. Other keys' later events would be stored first, and their times would pass it.
 func (t *planner) findEntitiesThatWait() {
 	hasTimeouts := map[string]bool{}
 	for _, e := range t.entities {
@@ -42,13 +47,24 @@ func (t *planner) findEntitiesThatWait() {
 		}
 		return readers
 	}
+	// Clocks wait for whole tasks, so a loop can pass between unconnected operators of one sub-topology.
+	nextInTasks := func(n *graph.Node) []*graph.Node {
+		if n.SubTopology == graph.None {
+			return next(n)
+		}
+		return slices.Concat(next(n), t.g.At(t.g.SubTopologies[n.SubTopology].Sinks))
+	}
 	for _, entity := range entities {
 		isFromElsewhere := func(sink *graph.Node) bool { return !slices.Contains(t.g.Nodes[sink.Inputs[0]].Inputs, entity.ID) }
 		hasOtherDeadlines := func(n *graph.Node) bool {
 			timeouts, isEntity := hasTimeouts[n.Name]
 			return n != entity && n.ReadsClock && (timeouts || !isEntity)
 		}
+		hasDeadlinesInLoop := func(n *graph.Node) bool {
+			return hasOtherDeadlines(n) && slices.Contains(walk.From([]*graph.Node{n}, nextInTasks), entity)
+		}
 		entity.AwaitsUpstream = slices.ContainsFunc(sinks[entityinfo.Commands.Of(entity.Name)], isFromElsewhere) &&
-			!slices.ContainsFunc(walk.From([]*graph.Node{entity}, next), hasOtherDeadlines)
+			!slices.ContainsFunc(walk.From([]*graph.Node{entity}, next), hasDeadlinesInLoop) &&
+			!slices.ContainsFunc(walk.From(sources[entityinfo.Events.Of(entity.Name)], next), hasOtherDeadlines)
 	}
 }

@@ -19,6 +19,8 @@ type Agent interface {
 	Punctuate() (worked bool, err error)
 	// Flush is called before each commit. It reports whether work is pending in the store.
 	Flush() (holds bool, err error)
+	// ClockDue returns the time on [Context.Clock] at which the earliest pending work is due, or 0.
+	ClockDue() (int64, error)
 	// Figures describes the pending work.
 	Figures() AgentFigures
 	// TakeDecisions returns what the processor has decided since the last call, or nil.

@@ -45,7 +45,8 @@ type Processor interface {
 	Holding() ([]string, error)
 	// Due returns the lowest watermark that will release a pending result, or 0. Call it after Flush or Punctuate.
 	Due() int64
-	// ClockDue returns the wall time of the earliest pending timer on [Context.Clock], or 0. It ignores periodic punctuations.
+	// ClockDue returns the wall time of the earliest pending timer on [Context.Clock], or 0. It includes the timeouts of an
+	// [Agent], but ignores periodic punctuations.
 	ClockDue() int64
 
 	// Deploys

@@ -53,8 +53,8 @@ type agent struct {
 	// lead is a conservative estimate of how many milliseconds the cluster's clock is ahead of the app's clock.
 	lead int64
 
-	// awaitsUpstream is set if late messages wait. That takes a stream or a saga that sends to the entity, and no other
-	// deadline downstream. hasLateSenders is false if the store has no [lastLateRow].
+	// awaitsUpstream is set if late messages wait. That takes a stream or a saga that sends to the entity, and deadlines
+	// downstream that wait too. hasLateSenders is false if the store has no [lastLateRow].
 	awaitsUpstream, hasLateSenders bool
 	// lateAt is the [agent.timeInOrder] of the record that runs next if that record is late, and otherwise [never].
 	lateAt int64
@@ -264,6 +264,15 @@ func (a *agent) Flush() (holds bool, err error) {
 	}
 	first, err := a.due.first(a)
 	return first.due != never || len(a.due.hidden)+a.calls+a.parkedMessages > 0, err
+}
+
+// ClockDue implements [plan.Agent]. The index also has the late messages, so deadlines downstream wait for those too.
+func (a *agent) ClockDue() (int64, error) {
+	first, err := a.due.first(a)
+	if err != nil || first.due == never {
+		return 0, err
+	}
+	return max(1, first.due-a.lead), nil
 }
 
 // Figures implements [plan.Agent].

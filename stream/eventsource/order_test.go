@@ -116,38 +116,70 @@ func TestStreamsSendTheirCommandsInOrder(t *testing.T) {
 	}
 }
 
-// The entity's backlog may still produce an event that precedes the waiting command.
-func TestCommandsWaitForTheEntityWhoseEventsAStreamReads(t *testing.T) {
-	orders := newDiary(nil)
-	top := topology.New()
-	eventsource.Add(top, orders)
-	commandsFrom(top.From(paidTopic)).To(orders.Commands())
-	top.From(orders.Events()).MapValues(func(eventsource.Event) eventsource.Command { return eventsource.Command{} }).To(orders.Commands())
-	built, err := top.Build()
-	if err != nil {
-		t.Fatal(err)
+// The entity's backlog may still produce an event that precedes the other stream's waiting record. That holds however long the
+// entity's task restores, and wherever the two streams meet.
+func TestStreamsWaitForTheEntityWhoseEventsTheyRead(t *testing.T) {
+	for name, send := range map[string]func(a, b *commandStream, to topology.Topic[string, eventsource.Command]){
+		"separate": func(a, b *commandStream, to topology.Topic[string, eventsource.Command]) {
+			a.To(to)
+			b.To(to)
+		},
+		"with InOrder": func(a, b *commandStream, to topology.Topic[string, eventsource.Command]) { a.Merge(b).InOrder().To(to) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			orders := newDiary(nil)
+			top := topology.New()
+			eventsource.Add(top, orders)
+			fromEvents := top.From(orders.Events()).MapValues(func(eventsource.Event) eventsource.Command { return eventsource.Command{} })
+			send(commandsFrom(top.From(paidTopic)), fromEvents, orders.Commands())
+			built, err := top.Build()
+			if err != nil {
+				t.Fatal(err)
+			}
+			p := plan.Open(built).For("app")
+			for _, sub := range p.SubTopologies {
+				for i, source := range sub.Sources {
+					if source.Ordered || source.Name == orders.Events().Name {
+						checkWaitForEntity(t, progress.NewTracker(p, "app", sub.ID, progress.DefaultLimits), source, i)
+					}
+				}
+			}
+		})
 	}
-	p := plan.Open(built).For("app")
-	sorts := slices.IndexFunc(p.SubTopologies, func(s plan.SubTopology) bool { return s.Sources[0].Ordered })
-	tracker := progress.NewTracker(p, "app", sorts, progress.DefaultLimits)
-	now := int64(1000)
-	hasProof := func(unreadCommands int64) (proven bool) {
-		for range 5 {
-			now += 1000
+}
+
+// checkWaitForEntity takes an hour of snapshots in each of three situations. All topics but the entity's commands are empty.
+func checkWaitForEntity(t *testing.T, tracker *progress.Tracker, source plan.Source, index int) {
+	var now, committed, end int64
+	for _, situation := range []struct {
+		name    string
+		advance func()
+		waits   bool
+	}{
+		{"restores", func() { end = 1 }, true},
+		{"keeps up with reads", func() { committed, end = end, end+1 }, false},
+		{"has caught up", func() { committed = end }, false},
+	} {
+		var latest plan.InputProgress
+		for range 60 {
+			now += time.Minute.Milliseconds()
+			situation.advance()
 			snapshot := progress.NewSnapshot(now)
 			for _, topic := range tracker.Topics() {
-				end := int64(0)
 				if topic == "accounts-commands" {
-					end = 1
+					snapshot.Add(topic, committed, checkpoint.Initial(), end)
+				} else {
+					snapshot.Add(topic, 0, checkpoint.Initial(), 0)
 				}
-				snapshot.Add(topic, max(0, end-unreadCommands), checkpoint.Initial(), end)
 			}
-			proven = tracker.Observe(snapshot).Inputs[0].Due != nil
+			latest = tracker.Observe(snapshot).Inputs[index]
 		}
-		return proven
-	}
-	if behind, caughtUp := hasProof(1), hasProof(0); behind || !caughtUp {
-		t.Errorf("the order is proven: %v while the entity has a backlog, and %v afterwards", behind, caughtUp)
+		if isProven := latest.Due != nil; source.Ordered && isProven == situation.waits {
+			t.Errorf("while the entity %s, the order of %s is proven: %v", situation.name, source.Name, isProven)
+		}
+		if source.Name == "accounts-events" && latest.Idle[0] == situation.waits {
+			t.Errorf("while the entity %s, its events are idle: %v", situation.name, latest.Idle[0])
+		}
 	}
 }
 
@@ -309,28 +341,83 @@ func TestCommandDoesNotOvertakeItsSendersLateCommand(t *testing.T) {
 	d.expectByKey("map[a:[expired late later paid]]")
 }
 
-// The late command's event must reach the saga before the saga's own deadline, so the command can't wait for the clock.
-func TestLateCommandDoesNotWaitUpstreamOfAnotherDeadline(t *testing.T) {
-	var expired bool
-	withSaga := func(orders *eventsource.Entity[[]string]) []eventsource.AnyEntity {
-		return []eventsource.AnyEntity{eventsource.New[int]("saga").
-			React(orders, func(key string, _ Noted) string { return key }, func(_ int, d *eventsource.Decision, n Noted) error {
-				if n.Text == "set" {
-					d.After(10*time.Minute, Expire{})
-				} else if n.Text == "late" {
-					d.Cancel[Expire]()
+// watcher returns a saga whose timeout is set by the note "set" and cancelled by the note given.
+func watcher(orders *eventsource.Entity[[]string], cancelledBy string, expired *bool) *eventsource.Entity[int] {
+	return eventsource.New[int]("saga").
+		React(orders, func(key string, _ Noted) string { return key }, func(_ int, d *eventsource.Decision, n Noted) error {
+			if n.Text == "set" {
+				d.After(10*time.Minute, Expire{})
+			} else if n.Text == cancelledBy {
+				d.Cancel[Expire]()
+			}
+			return nil
+		}).
+		Timeout(func(int, *eventsource.Decision, Expire) error { *expired = true; return nil })
+}
+
+// The order's timeout is due after one minute, the late command is stored after two, and the saga's timeout is due after ten.
+func TestLateCommandMeetsADeadlineDownstream(t *testing.T) {
+	for name, c := range map[string]struct {
+		payment, cancelledBy string
+		isLoop               bool
+		want                 string
+	}{
+		"after a payment":    {"a paid", "late", false, "map[a:[paid late]]"},
+		"after the timeout":  {"b unrelated", "late", false, "map[a:[expired late] b:[unrelated]]"},
+		"the timeout itself": {"b unrelated", "expired", false, "map[a:[expired late] b:[unrelated]]"},
+		"in a loop":          {"b unrelated", "late", true, "map[a:[expired late] b:[unrelated]]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var expired bool
+			d := withPayments(t, []string{"a"}, func(orders *eventsource.Entity[[]string]) []eventsource.AnyEntity {
+				saga := watcher(orders, c.cancelledBy, &expired)
+				if c.isLoop {
+					saga = saga.Sends[Do](orders)
 				}
-				return nil
-			}).
-			Timeout(func(int, *eventsource.Decision, Expire) error { expired = true; return nil })}
+				return []eventsource.AnyEntity{saga}
+			})
+			d.Input(paidTopic).Send("1", c.payment, d.Now())
+			d.Advance(2 * time.Minute)
+			d.do("a", Do{Text: "late"})
+			d.Advance(time.Hour)
+			d.expectByKey(c.want)
+			if expired {
+				t.Error("the saga's timeout has fired")
+			}
+		})
 	}
-	d := withPayments(t, []string{"a"}, withSaga)
+}
+
+// A deadline downstream must wait for the order's timeout, but still take effect.
+func TestDeadlineDownstreamOfALateCommandTakesEffect(t *testing.T) {
+	var expired bool
+	d := withPayments(t, []string{"a"}, func(orders *eventsource.Entity[[]string]) []eventsource.AnyEntity {
+		return []eventsource.AnyEntity{watcher(orders, "nothing", &expired)}
+	})
 	d.Input(paidTopic).Send("1", "b unrelated", d.Now())
 	d.Advance(2 * time.Minute)
 	d.do("a", Do{Text: "late"})
 	d.Advance(time.Hour)
 	d.expectByKey("map[a:[expired late] b:[unrelated]]")
-	if expired {
-		t.Error("the saga's timeout has fired")
+	if !expired {
+		t.Error("the saga's timeout hasn't fired")
 	}
+}
+
+// A single stream that keeps its keys writes no internal topic, but the entity must still wait for its timers.
+func TestTimeoutWaitsForADelayedCommand(t *testing.T) {
+	orders := newDiary(nil)
+	top := topology.New()
+	eventsource.Add(top, orders)
+	settled := func(r *topology.Record[string, string]) time.Time { return r.Time.Add(30 * time.Second) }
+	top.From(paidTopic).Delay("settled", settled, topology.WallClock(0)).MapValues(func(id string) eventsource.Command {
+		return eventsource.Command{ID: id, Data: Do{Text: id, Cancel: "expired"}}
+	}).To(orders.Commands())
+	d := diaryIn(t, top, orders)
+	d.do("a", Do{Text: "set", Set: waits{"expired": time.Minute}})
+	d.Input(paidTopic).Send("a", "paid", d.Now())
+	d.Commit()
+	d.Input(paidTopic).Send("b", "unrelated", d.Now()) // holds back the clocks until it is committed
+	d.Advance(time.Hour)
+	d.expectByKey("map[a:[set paid] b:[unrelated]]")
 }

@@ -126,6 +126,13 @@ func (i *Instance) ClockDue() (earliest int64) {
 			earliest = plan.EarlierDue(earliest, max(1, due))
 		}
 	}
+	for _, agent := range statefulOf[interface{ AgentDue() (int64, error) }](i.nodes.ordered...) {
+		due, err := agent.AgentDue()
+		if err != nil { // as for a timer
+			return 1
+		}
+		earliest = plan.EarlierDue(earliest, due)
+	}
 	return earliest
 }
 

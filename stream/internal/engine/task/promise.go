@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
@@ -60,7 +61,11 @@ func (t *Task) heldDue() int64 {
 
 // clockDue returns the wall time of the earliest timer on the clock for which downstream tasks may have to wait, or 0.
 func (t *Task) clockDue() int64 {
-	if t.processor != nil && t.repartitionsUpdates() {
+	staysInApp := func(s plan.Sink) bool {
+		_, isCommands := entityinfo.Commands.Entity(s.Name)
+		return s.Internal || isCommands
+	}
+	if t.processor != nil && slices.ContainsFunc(t.cfg.Sub.Sinks, staysInApp) {
 		return t.processor.ClockDue()
 	}
 	return 0

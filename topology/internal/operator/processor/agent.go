@@ -45,6 +45,14 @@ func (a *agentRunner) Flush() (err error) {
 // Holding implements [run.Holder].
 func (a *agentRunner) Holding() (string, bool, error) { return a.store, a.holds, nil }
 
+// AgentDue returns [plan.Agent.ClockDue]. [run.Instance.ClockDue] calls it.
+func (a *agentRunner) AgentDue() (int64, error) {
+	if a.agent == nil { // Open has failed
+		return 0, nil
+	}
+	return a.agent.ClockDue()
+}
+
 // AgentFigures returns the agent's statistics. [run.Instance.Agents] calls it.
 func (a *agentRunner) AgentFigures() plan.AgentFigures { return a.agent.Figures() }
 
