@@ -48,7 +48,8 @@ func runInMemory(t *testing.T, seeds []uint64, returns func(m memoryLife, edit i
 					t.Logf("the life, with no broker:\n%s\n%s", strings.Join(l.story, "\n"), l.feed.Into(l.program).Listing())
 				}
 			})
-			m := memoryLife{l, streamtest.New(t, l.program.Build(""), streamtest.Partitions(l.partitions), streamtest.ManualCommit())}
+			afterInput := streamtest.StartAt(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)) // the guards distrust times ahead of the clock
+			m := memoryLife{l, streamtest.New(t, l.program.Build(""), afterInput, streamtest.Partitions(l.partitions), streamtest.ManualCommit())}
 			const edits = 4
 			portion := l.feed.Left() / (edits + 1)
 			for edit := range edits {

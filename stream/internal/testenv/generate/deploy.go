@@ -92,8 +92,11 @@ func (c Case) certainties() []certainty {
 	all := make([]certainty, len(c.Program))
 	// These steps can give a record an event time that is ahead of the app's current time.
 	ahead := slices.ContainsFunc(c.Program, func(s model.Step) bool {
-		return s.Op == model.Retime || s.Ahead > 0 || s.Jump > 0 || s.MovesTime || s.How.EventTime || s.LoadFirst
+		return s.Op == model.Retime || s.MovesTime || s.How.EventTime || s.LoadFirst
 	})
+	for id := range c.Program {
+		ahead = ahead || c.hasDistrustedTimes(id)
+	}
 	var isNew func(id int) bool
 	isNew = func(id int) bool {
 		shared := c.Program[id].Shares > 0 || (id > 0 && slices.ContainsFunc(c.Program, func(s model.Step) bool { return s.Shares == id }))

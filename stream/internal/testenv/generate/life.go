@@ -106,6 +106,7 @@ func ForLife(seed uint64, needs Needs) Case {
 		_, err := c.plans()
 		return err == nil && (seed%10 == 0 || g.all(g.hasStore) != nil)
 	}))
+	c.useDefaultGuardsForLife(seed)
 	if c.Editable {
 		return c.withRoom()
 	}

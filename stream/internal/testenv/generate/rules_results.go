@@ -194,9 +194,9 @@ func (o *oracle) hasOtherDelay(id int, isIgnored func(int) bool) bool {
 }
 
 // mayBeAhead reports whether a step can emit records whose event times are later than their turns.
-func (g graph) mayBeAhead(id int) bool {
-	s := g.steps[id]
-	return s.Op == model.Retime || s.Ahead > 0 || s.Jump > 0 || s.MovesTime || g.usesTimers(id)
+func (o *oracle) mayBeAhead(id int) bool {
+	s := o.new.steps[id]
+	return s.Op == model.Retime || s.MovesTime || o.new.usesTimers(id) || o.running.hasDistrustedTimes(id)
 }
 
 func (o *oracle) recordStart(id int) {
@@ -215,7 +215,7 @@ func (o *oracle) recordStart(id int) {
 		first := o.At + 1
 		for _, from := range reach(g.senders, id) {
 			s := g.steps[from]
-			o.exemptIf(g.mayBeAhead(from), aheadOfTurns)
+			o.exemptIf(o.mayBeAhead(from), aheadOfTurns)
 			if o.isStarted(from) && s.Windows.Kind == model.Session {
 				first += s.Windows.Size
 			} else if o.isStarted(from) {

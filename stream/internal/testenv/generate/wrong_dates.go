@@ -1,6 +1,7 @@
 package generate
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -66,6 +67,12 @@ const (
 	defaultJump  = 60_000
 )
 
+// The default guards must cope with a clock that is this fast, and with a quiet spell that is this long.
+const (
+	fastClock  = 5 * 60_000
+	quietSpell = 40 * 24 * 3600_000
+)
+
 // useDefaultGuards makes some cases set no TimeGuards, and gives their input a quiet spell of 40 days, or one record from a clock
 // that is five minutes fast.
 func (c *Case) useDefaultGuards(seed uint64) {
@@ -83,14 +90,64 @@ func (c *Case) useDefaultGuards(seed uint64) {
 	c.Input = slices.Clone(c.Input)
 	at := g.IntN(len(c.Input))
 	if g.oneIn(2) {
-		const gap = 40 * 24 * 3600_000
-		for i := at; i < len(c.Input); i++ {
-			c.Input[i].Time += gap
-		}
+		postpone(c.Input[at:], quietSpell)
 		return
 	}
 	e := c.Input[at]
 	fast := e
-	fast.Time += 5 * 60_000
+	fast.Time += fastClock
 	c.Input = slices.Insert(c.Input, at, e, fast, e)
+}
+
+// useDefaultGuardsForLife is [Case.useDefaultGuards] for a life, which must match the model exactly. So a source keeps its own
+// guards if it could have a straggler after a step. A third of the lives get a quiet spell.
+func (c *Case) useDefaultGuardsForLife(seed uint64) {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 52))}
+	c.Input = slices.Clone(c.Input)
+	for id := range c.Program {
+		s := &c.Program[id]
+		if s.Op == model.From && disorderOf(c.Input, id) < defaultJump {
+			s.Ahead = cmp.Or(s.Ahead, defaultAhead)
+			s.Jump = defaultJump
+		}
+	}
+	for i := range c.Input {
+		if e := &c.Input[i]; hasWrongDate(e.Value) {
+			e.Time += fastClock
+		}
+	}
+	if !g.oneIn(3) {
+		return
+	}
+	at := g.IntN(len(c.Input))
+	if at > 0 && hasWrongDate(c.Input[at-1].Value) { // the next record must still refute the wrong date
+		at++
+	}
+	postpone(c.Input[at:], quietSpell)
+}
+
+func postpone(events []model.Event, by int64) {
+	for i := range events {
+		events[i].Time += by
+	}
+}
+
+// disorderOf returns how far a source's records are behind its earlier ones, in any partition. Wrong dates don't count.
+func disorderOf(input []model.Event, source int) (disorder int64) {
+	var latest int64
+	for _, e := range input {
+		if e.Source == source && !hasWrongDate(e.Value) {
+			latest = max(latest, e.Time)
+			disorder = max(disorder, latest-e.Time)
+		}
+	}
+	return disorder
+}
+
+// hasDistrustedTimes reports whether a source has a record that is processed before its event time.
+func (c Case) hasDistrustedTimes(source int) bool {
+	if s := c.Program[source]; s.Ahead == 0 && s.Jump == 0 {
+		return false
+	}
+	return slices.ContainsFunc(model.Turns(c.Program, c.Events()), func(t model.Turn) bool { return t.Source == source && t.Time > t.At })
 }
