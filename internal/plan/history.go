@@ -1,5 +1,7 @@
 package plan
 
+import "errors"
+
 // A team imports its customers today, and loads last year's orders. In time order, every order precedes its customer. So a
 // record from before the app first read a table doesn't look up the table's current row. It looks up the table's history, which
 // the task builds by reading the table's topic a second time. See history.go in package task.
@@ -11,12 +13,20 @@ type HistoryContext interface {
 	// NoteTable is called instead of History for a table that would have a history if a join looked it up. The arguments are
 	// those of [HistorySpec].
 	NoteTable(topic string, source int)
+	// SeparateTables declares that the records of some sources meet those of the task's other sources, its streams, only in lookups
+	// that have a history. An old record's results then don't depend on how far those tables have come. firesTimers is set if a
+	// table's turn can nevertheless fire a timer that belongs to the streams.
+	SeparateTables(sources []int, firesTimers bool)
 }
+
+// ErrMissedRow is the warning about a row that arrives after an old record has looked for it.
+var ErrMissedRow = errors.New("a record from before the app first read the table was processed without its row, which has arrived since: " +
+	"to join such records with their rows, reset the app once the table is complete")
 
 // BackdatedMS is how far a row's time may be behind an earlier row of its partition, without counting as backdated.
 const BackdatedMS = 60_000
 
-// HistorySpec describes a table whose rows follow from one input topic, record by record.
+// HistorySpec describes the rows that a table gets from one input topic, record by record.
 type HistorySpec struct {
 	// Table is the name of the table's store, and Topic the name of the input topic.
 	Table, Topic string
@@ -25,6 +35,8 @@ type HistorySpec struct {
 	// HoldsRecords is set if an operator of the task can hold records on their way to the join. A lookup can then happen
 	// without a call to [History.Prepare].
 	HoldsRecords bool
+	// IsMerged is set if the table also gets rows from other topics or sources.
+	IsMerged bool
 	// IsVersioned is set for a versioned table.
 	IsVersioned bool
 	// LoadFirst is the [Source.LoadFirst] of Topic.
@@ -45,21 +57,31 @@ type Version struct {
 type History interface {
 	// Since returns the time at which the app first read the table. Only lookups for earlier times may use the history.
 	Since() int64
-	// NoteRow is called with the event time of each record that the table processes, unless it is loaded first.
-	NoteRow(time int64)
+	// NoteRow is called with the event time of each record that the table processes, unless it is loaded first. mayRemove is set for
+	// a tombstone, and for a row that can expire.
+	NoteRow(time int64, mayRemove bool)
 	// Prepare is called before each source record that is older than Since and can reach the join. If it returns false, the
 	// processor must return without processing the record, and the task will offer the record again.
 	Prepare(time int64) bool
 	// IsBypassed reports whether the last call of Prepare has found that the table's current rows give the answer. The lookup must
-	// then use the table instead of Find or FindBackdated, and call NoteMiss if there is no row.
+	// then use the table instead of Find or FindBackdated. So it must if IsLoaded returns false.
 	IsBypassed() bool
-	NoteMiss(turn *Turn)
+	// IsLoaded reports whether the task has read the history.
+	IsLoaded() bool
+	// Find returns the version of an encoded key that was valid at a time, or else the key's first row. It returns false if there is
+	// neither. The version's Value is valid until the next call. turn belongs to the record that needs the row.
+	Find(key []byte, time int64, turn *Turn) (Version, bool, error)
 	// FindBackdated returns the version that was valid at a time, if it is backdated and follows a row from after that time. Whether
 	// the table has processed such a version depends on when the record arrives. The other details are as for Find.
 	FindBackdated(key []byte, time int64, turn *Turn) (Version, bool, error)
-	// Find returns the version of an encoded key that was valid at a time, or else the key's first row. If there is neither, the
-	// version is a removal. Its Value is valid until the next call. turn belongs to the record that needs the row.
-	//
-	// Find returns false if the task hasn't read the history. The table's current rows then give the answer.
-	Find(key []byte, time int64, turn *Turn) (Version, bool, error)
+	// NoteMiss is called if an old record has found no version.
+	NoteMiss(turn *Turn)
+
+	// WatchKey is called after NoteMiss. A row for the key that arrives later has then been missed, unless its event time is at most
+	// awaitedUntil, so that the record still waits for it.
+	WatchKey(key []byte, awaitedUntil int64)
+	// WatchesKeys reports whether the table must call CheckRow for each row.
+	WatchesKeys() bool
+	// CheckRow warns with [ErrMissedRow] if an old record has missed a row.
+	CheckRow(key []byte, time int64)
 }

@@ -2,6 +2,7 @@ package program_test
 
 import (
 	"maps"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,12 +28,7 @@ func TestFirstDay(t *testing.T) {
 	}
 	check := func(when string, want map[string]string) {
 		t.Helper()
-		got := map[string]string{}
-		for r, err := range stream.Read(t.Context(), stream.Config{Bootstrap: []string{c.addr}}, totals, stream.UntilEnd()) {
-			c.must(err)
-			got[r.Key] = r.Value
-		}
-		if !maps.Equal(got, want) {
+		if got := c.compacted(totals); !maps.Equal(got, want) {
 			t.Errorf("%s, the totals are %q, want %q", when, got, want)
 		}
 	}
@@ -67,4 +63,82 @@ func TestFirstDay(t *testing.T) {
 	check("after a rescale", want)
 	c.deploy(app(3))
 	check("after a rescale and a rebuild", want)
+}
+
+// compacted returns the rows of a topic.
+func (c *recorded) compacted(topic topology.Topic[string, string]) map[string]string {
+	rows := map[string]string{}
+	for r, err := range stream.Read(c.t.Context(), stream.Config{Bootstrap: []string{c.addr}}, topic, stream.UntilEnd()) {
+		c.must(err)
+		rows[r.Key] = r.Value
+	}
+	return rows
+}
+
+func inCity(order, city string, _ bool) string { return order + "@" + city }
+
+func TestResetJoinsOrdersThatWereLoadedBeforeTheImport(t *testing.T) {
+	slow.Extra(t)
+	c := newRecorded(t)
+	parcels := topology.NewTopic("parcels", serde.String, serde.String, topology.Partitions(2), topology.Compacted())
+	app := func() *topology.Topology {
+		top := topology.New()
+		top.From(text("orders")).LeftJoinTable(top.From(text("cities")).ToTable("city"), inCity).To(parcels)
+		return top
+	}
+	c.write("cities", true)
+	c.write("orders", true, "10 ann a", "20 bob b", "30 eve c")
+	c.deploy(app())
+	c.write("cities", true, "500 ann Oslo", "500 bob Kyiv")
+	_, log, err := c.run(t.Context(), app(), "--until-end")
+	c.must(err)
+	hasTexts(t, log, "processed without its row", "reset the app")
+
+	_, log, err = c.run(t.Context(), app(), "--until-end", "--reset", "--yes")
+	c.must(err)
+	c.awaitMarkers()
+	want := map[string]string{"ann": "a@Oslo", "bob": "b@Kyiv", "eve": "c@"}
+	if got := c.compacted(parcels); !maps.Equal(got, want) || strings.Contains(log, "without its row") {
+		t.Errorf("after the reset, the parcels are %q, want %q:\n%s", got, want, log)
+	}
+}
+
+// A live order precedes its recipient's row, so it has no city. The deploy that looks up the recipient must not make the order old.
+func TestSecondLookupAgreesWithItsReplay(t *testing.T) {
+	slow.Extra(t)
+	c := newRecorded(t)
+	totals := topology.NewTopic("totals", serde.String, serde.String, topology.Partitions(2), topology.Compacted())
+	app := func(hasSecondLookup bool, version int) *topology.Topology {
+		top := topology.New()
+		cities := top.From(text("cities")).ToTable("city")
+		parcels := top.From(text("orders")).LeftJoinTable(cities, inCity)
+		parcels.To(text("parcels"))
+		if hasSecondLookup {
+			recipient := func(parcel string) string { return strings.Split(parcel, "@")[0] }
+			parcels.SelectKey(recipient).Repartition("by-recipient").LeftJoinTable(cities, inCity).
+				GroupByKey().Reduce("all", func(a, b string) string { return a + " " + b }, topology.Version(version)).To(totals)
+		}
+		return top
+	}
+	c.write("cities", true, "100 ann Oslo")
+	c.write("orders", true, "200 ann ann")
+	c.deploy(app(false, 0))
+	now := time.Now()
+	for i, topic := range []string{"orders", "cities"} {
+		w, err := stream.NewWriter(stream.Config{Bootstrap: []string{c.addr}}, text(topic))
+		c.must(err)
+		defer w.Close()
+		record := []topology.Record[string, string]{{Key: "ann", Value: "bob", Time: now}, {Key: "bob", Value: "Kyiv", Time: now.Add(time.Millisecond)}}[i]
+		c.must(w.WriteRecords(t.Context(), &record))
+	}
+	c.deploy(app(false, 0))
+
+	want := map[string]string{"ann": "ann@Oslo@Oslo", "bob": "bob@Oslo@"}
+	for version := 1; version <= 2; version++ {
+		c.deploy(app(true, version))
+		if got := c.compacted(totals); !maps.Equal(got, want) {
+			t.Errorf("after rebuild %d, the totals are %q, want %q", version, got, want)
+		}
+		c.diff(app(true, version), "..", nil)
+	}
 }

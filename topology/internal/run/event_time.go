@@ -30,6 +30,8 @@ type stage struct {
 	// wait for results held back here. Other stages must not wait for held results, because the compiler hasn't arranged
 	// for an idle source to release them. See plan.Source.Leaders.
 	takesDue, addsDue bool
+	// ignores, if set, reports whether an input counts as having no watermark yet. See history_order.go.
+	ignores func(from *stage) bool
 	// operators holds the node's stateful parts, and timed holds those that implement Timed.
 	node      *node
 	operators []Stateful
@@ -150,6 +152,9 @@ func (e *EventTime) advance(fire func(watermark int64) error, step func(Stateful
 		for part, from := range s.from {
 			firm = min(firm, from.firm)
 			w := from.out
+			if s.ignores != nil && s.ignores(from) {
+				w = plan.Watermark{Time: plan.NoTime}
+			}
 			if !s.takesDue {
 				w.Due = 0
 			}

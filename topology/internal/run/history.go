@@ -1,6 +1,7 @@
 package run
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -10,11 +11,12 @@ import (
 	"github.com/leatlog/leat/topology/internal/graph"
 )
 
-// History connects a table's [plan.History] with the stream-table joins that may use it.
+// History connects a table's past with the stream-table joins that may use it.
 type History struct {
-	plan.History
-	i     *Instance
-	table *graph.Node
+	// topics has a history for each input topic that fills the table, in the order in which their rows run if their times are equal.
+	topics []plan.History
+	i      *Instance
+	table  *graph.Node
 	// joins has the IDs of those joins, and sources the IDs of the task's sources whose records reach them.
 	joins, sources []int
 }
@@ -37,16 +39,14 @@ func (i *Instance) OpenHistory(table *graph.Node, write VersionWriter) *History 
 		return nil
 	}
 	path := pathOfRows(i.Graph, table)
-	if path == nil {
-		return nil
-	}
+	inputs := slices.DeleteFunc(slices.Clone(path), func(n *graph.Node) bool { return n.Role != prop.Source })
+	slices.SortFunc(inputs, func(a, b *graph.Node) int { return cmp.Compare(i.Time.Rank(a), i.Time.Rank(b)) })
 	h := &History{i: i, table: table}
 	spec := plan.HistorySpec{
-		Table: table.Store.Name, Topic: path[0].Topic, Source: i.sourceIndexes[i.sourcesOf(table)[0].ID],
-		IsVersioned: table.Store.Kind == state.Versioned, LoadFirst: path[0].LoadFirst,
+		Table: table.Store.Name, IsVersioned: table.Store.Kind == state.Versioned, IsMerged: len(inputs) > 1 || len(i.sourcesOf(table)) > 1,
 	}
 	for _, join := range i.Graph.At(i.part.Nodes) {
-		if !table.Joined || !h.serves(join, path[0]) {
+		if !table.Joined || path == nil || !h.serves(join, inputs) {
 			continue
 		}
 		h.joins = append(h.joins, join.ID)
@@ -57,21 +57,26 @@ func (i *Instance) OpenHistory(table *graph.Node, write VersionWriter) *History 
 			spec.HoldsRecords = spec.HoldsRecords || !isImmediate(n) || n.InPlace // a processor can also change a record's time
 		}
 	}
-	if len(h.joins) == 0 {
-		ctx.NoteTable(spec.Topic, spec.Source)
-		return nil
+	for _, input := range inputs {
+		spec.Topic = input.Topic
+		spec.LoadFirst = input.LoadFirst
+		spec.Source = i.sourceIndexes[i.carrierOf(input, table).ID]
+		if len(h.joins) == 0 {
+			ctx.NoteTable(spec.Topic, spec.Source)
+			continue
+		}
+		spec.Extract = newExtractor(i, input, path, write).extract
+		h.topics = append(h.topics, ctx.History(spec))
 	}
-	spec.Extract = newExtractor(i, path, write).extract
-	h.History = ctx.History(spec)
-	if h.History == nil {
+	if len(h.topics) == 0 || slices.Contains(h.topics, nil) {
 		return nil
 	}
 	i.histories = append(i.histories, h)
 	return h
 }
 
-// pathOfRows returns the nodes from a source to a table, or to the table's original if it is a copy. It returns nil unless the
-// table's rows follow from one input topic, record by record.
+// pathOfRows returns the nodes from the sources to a table, or to the table's original if it is a copy, in topological order. It
+// returns nil unless the table's rows follow from input topics, record by record.
 func pathOfRows(g *graph.Graph, table *graph.Node) []*graph.Node {
 	if table.Store.Kind != state.Versioned { // a versioned table's copy reads the table's input
 		table = g.Nodes[table.Origin]
@@ -79,23 +84,35 @@ func pathOfRows(g *graph.Graph, table *graph.Node) []*graph.Node {
 	if table.Past != prop.LatestRow {
 		return nil // the copy of an aggregation
 	}
-	path := []*graph.Node{table}
-	for n := table; n.Role != prop.Source; {
-		if len(n.Inputs) != 1 {
-			return nil
+	hasOtherCauses := func(n *graph.Node) bool {
+		if n.Role == prop.Source && !isForeignInput(g, n) {
+			return true
 		}
-		n = g.Nodes[n.Inputs[0]]
-		if !isImmediate(n) || n.FromChangelog {
-			return nil
-		}
-		path = append(path, n)
+		return !isImmediate(n) || n.FromChangelog
 	}
-	slices.Reverse(path)
-	source := path[0]
-	if isOwnOutput := len(g.Topics().Feeding(source)) > 0; isOwnOutput || source.Feedback || source.Start == plan.Latest {
+	inputsOf := func(n *graph.Node) []*graph.Node { return g.At(n.Inputs) }
+	upstream := walk.From(inputsOf(table), inputsOf)
+	if slices.ContainsFunc(upstream, hasOtherCauses) {
 		return nil
 	}
-	return path
+	path := slices.DeleteFunc(g.Order(), func(n *graph.Node) bool { return !slices.Contains(upstream, n) })
+	return append(path, table)
+}
+
+// isForeignInput reports whether a source reads all of a topic that the app doesn't write.
+func isForeignInput(g *graph.Graph, source *graph.Node) bool {
+	return len(g.Topics().Feeding(source)) == 0 && !source.Feedback && source.Start != plan.Latest
+}
+
+// carrierOf returns the task's source through which an input's rows reach a table. If there are several, it prefers a repartition,
+// whose history covers all of the input's partitions.
+func (i *Instance) carrierOf(input, table *graph.Node) *graph.Node {
+	isRepartition := func(n *graph.Node) bool { return n != input && slices.Contains(i.Graph.Upstream(n), input) }
+	sources := i.sourcesOf(table)
+	if at := slices.IndexFunc(sources, isRepartition); at >= 0 {
+		return sources[at]
+	}
+	return input
 }
 
 // isImmediate reports whether a node's results follow from the current record, at once.
@@ -105,12 +122,12 @@ func isImmediate(n *graph.Node) bool {
 
 // serves reports whether a node is a stream-table join that may use the history. It may not if its own stream fills the table,
 // because it is then meant to miss each key's first record.
-func (h *History) serves(join, source *graph.Node) bool {
+func (h *History) serves(join *graph.Node, inputs []*graph.Node) bool {
 	g := h.i.Graph
 	if !join.Enriches || !slices.Contains(g.StoredTables(join), h.table) {
 		return false
 	}
-	return !slices.Contains(g.Upstream(g.Nodes[join.Inputs[0]]), source)
+	return !slices.ContainsFunc(g.Upstream(g.Nodes[join.Inputs[0]]), func(n *graph.Node) bool { return slices.Contains(inputs, n) })
 }
 
 // sourcesOf returns the task's sources whose records reach a node.
@@ -150,7 +167,7 @@ func (s *source) awaitHistories(histories []*History) {
 		ready = true
 		time := s.envelope.Time.UnixMilli()
 		for _, h := range histories {
-			if time < h.Since() && !h.Prepare(time) {
+			if time < h.since() && !h.prepare(time) {
 				ready = false
 			}
 		}
@@ -159,26 +176,4 @@ func (s *source) awaitHistories(histories []*History) {
 		}
 		return next(r)
 	}
-}
-
-// NoteRecord must be called with the event time of each record that the table processes. h may be nil.
-func (h *History) NoteRecord(time int64) {
-	if h != nil && h.i.Stamp.Time != plan.NoTime {
-		h.NoteRow(time)
-	}
-}
-
-// LookupTime returns the time for which the current lookup needs a row. It returns false unless the lookup must use the history.
-//
-// A window's or a timer's result sees an unversioned table as it is when the result is emitted.
-func (h *History) LookupTime() (int64, bool) {
-	lookup, stamp := &h.i.Lookup, &h.i.Stamp
-	if lookup.Join == nil {
-		return 0, false
-	}
-	time := lookup.Time
-	if stamp.Origin == plan.Created && h.table.Store.Kind != state.Versioned {
-		time = max(time, stamp.Time)
-	}
-	return time, time < h.Since() && !stamp.Redriven && slices.Contains(h.joins, lookup.Join.ID)
 }

@@ -17,15 +17,17 @@ type extractor struct {
 	// compile creates the operators, which most tasks never need.
 	compile   func() (*Instance, error)
 	operators *Instance
+	// source is the index of the topic among the operators' sources.
+	source int
 	// add receives the current record's versions.
 	add    func(key []byte, v plan.Version)
 	record [1]plan.Record
 }
 
-// newExtractor returns an extractor for the nodes from [pathOfRows]. It keeps no reference to the task's operators.
-func newExtractor(i *Instance, path []*graph.Node, write VersionWriter) *extractor {
+// newExtractor returns an extractor for one of the sources in a result of [pathOfRows]. It keeps no reference to the task's operators.
+func newExtractor(i *Instance, source *graph.Node, path []*graph.Node, write VersionWriter) *extractor {
 	e := &extractor{}
-	ctx := extractorContext{Context: i.Ctx, topic: path[0].Topic}
+	ctx := extractorContext{Context: i.Ctx, topic: source.Topic}
 	whole := i.Graph
 	code := i.code
 	registry := i.Registry
@@ -34,6 +36,7 @@ func newExtractor(i *Instance, path []*graph.Node, write VersionWriter) *extract
 	}
 	e.compile = func() (*Instance, error) {
 		g, part, code := isolatePath(whole, code, path, table)
+		e.source = slices.Index(part.Sources, source.ID)
 		return New(ctx, g, part, code, nil, nil, registry)
 	}
 	return e
@@ -57,8 +60,11 @@ func isolatePath(whole *graph.Graph, declared []Code, path []*graph.Node, table 
 		code[id] = Code{Compile: compile}
 	}
 
-	part := &graph.SubTopology{Sources: []int{path[0].ID}}
+	part := &graph.SubTopology{}
 	for _, n := range path {
+		if n.Role == prop.Source {
+			part.Sources = append(part.Sources, n.ID)
+		}
 		if !slices.Contains(part.Nodes, n.ID) {
 			part.Nodes = append(part.Nodes, n.ID)
 		}
@@ -88,7 +94,7 @@ func (e *extractor) extract(r *plan.Record, add func(key []byte, v plan.Version)
 	}
 	e.add = add
 	e.record[0] = *r
-	_, err = e.operators.Process(0, e.record[:])
+	_, err = e.operators.Process(e.source, e.record[:])
 	e.record[0] = plan.Record{}
 	if failed, ok := errors.AsType[*plan.OperatorError](err); ok {
 		failed.Offset = -1 // the task isn't at this record, so it can't retry the record alone

@@ -103,6 +103,7 @@ func New(ctx plan.Context, g *graph.Graph, part *graph.SubTopology, code []Code,
 			return nil, err
 		}
 	}
+	i.separateTables()
 	for index, id := range part.Sources {
 		i.topics = append(i.topics, ctx.TopicName(index))
 		topic := code[g.Nodes[id].Origin].Topic

@@ -22,7 +22,19 @@ type FirstRead struct {
 	Since int64
 	// Misses has an entry for each horizon at which old records have found no row.
 	Misses []MissedSpan
+	// Watch has some of the keys that those records have missed. No result depends on it.
+	Watch Watch
 }
+
+// Watch lets a task notice that the rows for its old records were imported too late, even after a restart.
+type Watch struct {
+	// From is the event time from which the task watches for the keys, or 0 until the table has its first row.
+	From int64
+	Keys []WatchedKey
+}
+
+// WatchedKey is the hash of a key, and the event time up to which its record would still have got the row.
+type WatchedKey struct{ Sum, AwaitedUntil int64 }
 
 // BeforeAllRecords is the value of [FirstRead.Since] at which no record is old.
 const BeforeAllRecords = 0
@@ -150,11 +162,13 @@ func FirstReadIn(commits []Commit, topic, via string) FirstRead {
 }
 
 // Leat 0.3 refuses a checkpoint with an unknown field, but ignores unknown entries in [Task.Promises]. So a FirstRead is stored
-// as such entries, each with two numbers: one for the ID and Since, followed by three for each of its Misses. Unlike
-// watermarks, these entries are valid whatever the grace periods are.
+// as such entries, each with two numbers: one for the ID and Since, followed by three for each of its Misses. If
+// its Watch has keys, one entry for From follows, and then one for each key. Unlike watermarks, these entries are valid whatever the
+// grace periods are.
 var (
 	firstReadEntry = SumOf("@first-read")
 	missesEntry    = SumOf("@misses")
+	watchEntry     = SumOf("@watch")
 )
 
 const entriesPerMisses = 3
@@ -163,7 +177,7 @@ func entry(name NameSum, a, b int64) Promise {
 	return Promise{Topic: name, Watermark: plan.Watermark{Time: a, Due: b}}
 }
 
-func (p Promise) isOfFirstRead() bool { return p.Topic == firstReadEntry || p.Topic == missesEntry }
+func (p Promise) isOfFirstRead() bool { return p.Topic == firstReadEntry || p.isOfMisses() }
 
 // WithFirstReads returns a copy that has the given FirstReads, and no others.
 func (p Promises) WithFirstReads(reads []FirstRead) Promises {
@@ -175,6 +189,12 @@ func (p Promises) WithFirstReads(reads []FirstRead) Promises {
 				entry(missesEntry, m.From, m.Last.Time),
 				entry(missesEntry, int64(m.Last.Partition), m.Last.Offset),
 				entry(missesEntry, m.Horizon.Time, m.Horizon.End))
+		}
+		if len(f.Watch.Keys) > 0 {
+			all = append(all, entry(watchEntry, f.Watch.From, 0))
+		}
+		for _, key := range f.Watch.Keys {
+			all = append(all, entry(watchEntry, key.AwaitedUntil, key.Sum))
 		}
 	}
 	for _, other := range p {
@@ -206,9 +226,23 @@ func (p Promises) FirstReads() (reads []FirstRead) {
 				Horizon: Horizon{Time: horizon.Time, End: horizon.Due},
 			})
 		}
+		f.Watch = p.leadingWatch()
 		reads = append(reads, f)
 	}
 	return reads
+}
+
+// leadingWatch decodes the Watch with which the entries begin, if any.
+func (p Promises) leadingWatch() (w Watch) {
+	for i := 0; i < len(p) && p[i].Topic == watchEntry; i++ {
+		numbers := p[i].Watermark
+		if i == 0 {
+			w.From = numbers.Time
+		} else {
+			w.Keys = append(w.Keys, WatchedKey{Sum: numbers.Due, AwaitedUntil: numbers.Time})
+		}
+	}
+	return w
 }
 
 // withUnknownEnds returns a copy for a task whose partition has other offsets, as after a rescale or a move to another cluster.
@@ -230,4 +264,4 @@ func (p Promises) withoutMisses() Promises {
 	return slices.DeleteFunc(slices.Clone(p), Promise.isOfMisses)
 }
 
-func (p Promise) isOfMisses() bool { return p.Topic == missesEntry }
+func (p Promise) isOfMisses() bool { return p.Topic == missesEntry || p.Topic == watchEntry }

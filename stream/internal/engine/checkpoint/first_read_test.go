@@ -11,6 +11,7 @@ func TestFirstReadsAreStoredAmongThePromises(t *testing.T) {
 	prices := FirstRead{Topic: SumOf("prices"), Since: 1000}
 	prices.NoteMiss(&plan.Turn{Time: 10, Partition: plan.HandedOver}, Horizon{Time: plan.NoTime})
 	prices.NoteMiss(&plan.Turn{Time: 20, Partition: 3, Offset: 7}, Horizon{Time: 900, End: 5})
+	prices.Watch = Watch{From: 1500, Keys: []WatchedKey{{Sum: 1<<62 - 1, AwaitedUntil: plan.NoTime}, {Sum: 7, AwaitedUntil: 30}}}
 	want := []FirstRead{prices, {Topic: SumOf("customers"), Via: 1 << 31, Since: 2000}}
 	c := Initial()
 	c.Task.Promises = Promises{}.With("out", plan.Watermark{Time: 5}).WithFirstReads(want[1:]).WithFirstReads(want)

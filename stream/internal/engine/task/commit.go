@@ -181,6 +181,8 @@ func (t *Task) saveSource(s *source, taskWide checkpoint.Task) Offset {
 	saved.Task.Closed = t.withSchedules(taskWide.Closed)
 	if t.mayLag(s) {
 		saved.Task.LatestTurn = shortened(s.latestTurn)
+	} else if t.histories.ignoresTables(s, t.time.latestInStreams.Time) {
+		saved.Task.LatestTurn = shortened(t.time.latestInStreams)
 	}
 	if t.processor != nil && saved.Input.Writers != nil {
 		saved.Input.Writers.Due = t.processor.Due()

@@ -82,6 +82,8 @@ type Config struct {
 	// OpenHistory returns the log for a table's history, and PartitionCount describes its topic. Both are needed if FirstRead is set.
 	OpenHistory    func(table, topic string) HistoryLog
 	PartitionCount func(topic string) int32
+	// Siblings has the app's commits in this partition of all its topics, if the task may have gained a copy of a table.
+	Siblings []checkpoint.Commit
 	// OutOfOrder is called for each record from an ordered source that is processed after a later record.
 	OutOfOrder func(topic string)
 	// CacheBytes is the size of the write-back caches of all operators together.

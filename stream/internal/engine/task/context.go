@@ -69,13 +69,13 @@ func (c taskContext) Approach(r *plan.Record, eventTime int64) plan.Turn {
 		return noTurn
 	}
 	turn := s.orderedInput().turnOf(r, eventTime)
-	c.t.time.reach(&turn)
+	c.t.reach(s, &turn)
 	c.t.approachClock(min(turn.Time, eventTime, r.Timestamp))
 	return turn
 }
 
 // Passed implements plan.Context.
-func (c taskContext) Passed(time int64) { c.t.time.reach(&plan.Turn{Time: time, Rank: plan.LastRank}) }
+func (c taskContext) Passed(time int64) { c.t.reach(nil, &plan.Turn{Time: time, Rank: plan.LastRank}) }
 
 // Marks implements plan.Context.
 func (c taskContext) Marks(n int) []int64 {
@@ -89,10 +89,14 @@ func (c taskContext) Marks(n int) []int64 {
 
 // Latest implements plan.Context.
 func (c taskContext) Latest() plan.Turn {
-	if s := c.t.running; s != nil && s.spec.Ordered {
+	switch s := c.t.running; {
+	case s == nil || !s.spec.Ordered:
+		return noTurn
+	case c.t.histories.ignoresTables(s, s.lastStamped.Time):
+		return c.t.time.latestInStreams
+	default:
 		return c.t.time.latestTurn
 	}
-	return noTurn
 }
 
 // Watermark implements plan.Context.

@@ -14,6 +14,7 @@ import (
 //	the task                                           its checkpoint.FirstRead
 //	has committed one                                  that one
 //	has never read the table, as in a new or reset app a new one, from now
+//	has gained a copy of a table in a deploy           that of the app's other copies, as in the deploy's rebuild
 //	has read the table without one, as in Leat 0.3     checkpoint.BeforeAllRecords, so that its results stay as they were
 //	rebuilds or replays what the app has read          the app's
 //
@@ -47,6 +48,7 @@ func (hs *histories) rewind() {
 	for _, id := range slices.Sorted(maps.Keys(hs.committed)) {
 		f := hs.committed[id].FirstRead
 		f.Misses = slices.Clone(f.Misses)
+		f.Watch.Keys = slices.Clone(f.Watch.Keys)
 		hs.own = append(hs.own, &f)
 	}
 	for _, h := range hs.all {
@@ -97,7 +99,7 @@ func (t *Task) firstReadOf(topic string, rows *source) (f *checkpoint.FirstRead,
 	saved := &rows.committed.Task
 	hasRead := saved.Commits > 0 || saved.StreamTime != plan.NoTime
 	if !hasRead {
-		f.Since = now
+		f.Since = t.sinceOfNewReader(topic, via, now)
 	}
 	// A copy commits even BeforeAllRecords, because checkpoint.FirstReadIn would otherwise give it another copy's time.
 	if now != checkpoint.BeforeAllRecords && (!hasRead || via != "") {
@@ -105,6 +107,32 @@ func (t *Task) firstReadOf(topic string, rows *source) (f *checkpoint.FirstRead,
 		t.markDirty()
 	}
 	return f, false
+}
+
+// sinceOfNewReader returns the [checkpoint.FirstRead.Since] for rows that the task hasn't read before.
+//
+// Suppose that the app has read its customers since January, and that a deploy in June adds a second lookup after a repartition.
+// That lookup gets its own copy of the table. An order from March isn't old for the deploy's rebuild, so it must not be for a replay.
+func (t *Task) sinceOfNewReader(topic, via string, now int64) int64 {
+	if via == "" {
+		return now
+	}
+	since := checkpoint.FirstReadIn(t.cfg.Siblings, topic, via).Since
+	_, isNewInput := t.cfg.Deployment.Preloaded[topic]
+	rebuildHasUsedIt := t.rebuiltUntil() != plan.NoTime && !isNewInput
+	if since == checkpoint.BeforeAllRecords && !rebuildHasUsedIt {
+		return now
+	}
+	return since
+}
+
+// rebuiltUntil returns the time that the adopted rebuilds had reached, or plan.NoTime.
+func (t *Task) rebuiltUntil() int64 {
+	reached := int64(plan.NoTime)
+	for _, s := range t.merge.sources {
+		reached = max(reached, s.rebuiltTurn.Time)
+	}
+	return reached
 }
 
 // servedFirstRead returns false unless the task repeats the work of a program that has read a topic.
@@ -140,20 +168,18 @@ func tableHorizon(latestRow, end int64) checkpoint.Horizon {
 }
 
 // missesBeforeDeploy describes the records that the deploy's rebuild has joined with a table that the task has just gained. They
-// can only have found the rows that the rebuild had read.
-func (t *Task) missesBeforeDeploy(table *source) []checkpoint.MissedSpan {
-	reached := int64(plan.NoTime)
-	for _, s := range t.merge.sources {
-		reached = max(reached, s.rebuiltTurn.Time)
-	}
+// can only have found the rows that the rebuild had read. For a copy, the rebuild has also repeated the other copies' misses.
+func (t *Task) missesBeforeDeploy(topic string, table *source) (misses []checkpoint.MissedSpan) {
+	reached := t.rebuiltUntil()
 	if reached == plan.NoTime {
 		return nil
 	}
 	horizon := tableHorizon(table.rebuiltTurn.Time, table.start)
 	if table.spec.Internal {
 		horizon.End = checkpoint.UnknownEnd
+		misses = checkpoint.FirstReadIn(t.cfg.Siblings, topic, table.spec.Name).Misses
 	}
-	return []checkpoint.MissedSpan{{Last: plan.Turn{Time: reached, Partition: math.MaxInt32}, Horizon: horizon}}
+	return append(misses, checkpoint.MissedSpan{Last: plan.Turn{Time: reached, Partition: math.MaxInt32}, Horizon: horizon})
 }
 
 // noteFirstRows is called when the first rows of the table arrive.

@@ -51,7 +51,8 @@ const (
 // keepHistoryMS is how long a task keeps a history that no record needs.
 const keepHistoryMS = 60 * 60 * 1000
 
-// backlogPauseMS is how long one pause covers a backlog. A row that is imported meanwhile can be missed for that long.
+// backlogPauseMS is how long one pause covers the records that were written before it. Such a record can miss a row that was written
+// after it, and less than this long before its turn.
 const backlogPauseMS = 1000
 
 // history implements [plan.History]. It survives a Rewind.
@@ -75,6 +76,10 @@ type history struct {
 	// because it ignores unconfirmed steps. knowsAllRows is set if the table had processed nothing before.
 	latestRow    int64
 	knowsAllRows bool
+	// mayHaveRemoved is set if one of those records may have ended a row.
+	mayHaveRemoved bool
+	// watched has the keys that old records have missed, see missed_rows.go.
+	watched map[int64]int64
 	// neededAt is the wall time at which a record last needed the history.
 	neededAt int64
 
@@ -93,6 +98,8 @@ type histories struct {
 	committed map[int64]committedFirstRead
 	// cut is the latest cut of a rebuild, or nil.
 	cut *Cut
+	// separation is nil unless old records can ignore the tables' turns.
+	separation *separation
 }
 
 var _ plan.HistoryContext = taskContext{}
@@ -103,7 +110,8 @@ func (c taskContext) History(spec plan.HistorySpec) plan.History {
 	if t.cfg.FirstRead == nil || !t.sources[spec.Source].exists {
 		return nil
 	}
-	if i := slices.IndexFunc(t.histories.all, func(h *history) bool { return h.spec.Table == spec.Table }); i >= 0 {
+	isOpen := func(h *history) bool { return h.spec.Table == spec.Table && h.spec.Topic == spec.Topic }
+	if i := slices.IndexFunc(t.histories.all, isOpen); i >= 0 {
 		return t.histories.all[i]
 	}
 	h := &history{spec: spec, source: t.sources[spec.Source], latestRow: plan.NoTime, host: t}
@@ -121,8 +129,9 @@ func (c taskContext) History(spec plan.HistorySpec) plan.History {
 func (h *history) start() {
 	h.firstRead, h.isServed = h.host.firstReadOf(h.spec.Topic, h.source)
 	if h.hasGainedTable() && h.firstRead.Misses == nil {
-		h.firstRead.Misses = h.host.missesBeforeDeploy(h.source)
+		h.firstRead.Misses = h.host.missesBeforeDeploy(h.spec.Topic, h.source)
 	}
+	h.resumeWatch()
 	reached := h.host.time.streamTime
 	mayHoldOldRecords := h.spec.HoldsRecords && reached != plan.NoTime && reached < h.Since()
 	if mayHoldOldRecords && !h.isLoaded {
@@ -134,7 +143,10 @@ func (h *history) start() {
 func (h *history) Since() int64 { return h.firstRead.Since }
 
 // NoteRow implements plan.History.
-func (h *history) NoteRow(time int64) { h.latestRow = max(h.latestRow, time) }
+func (h *history) NoteRow(time int64, mayRemove bool) {
+	h.latestRow = max(h.latestRow, time)
+	h.mayHaveRemoved = h.mayHaveRemoved || mayRemove
+}
 
 // Prepare implements plan.History.
 func (h *history) Prepare(time int64) bool {
@@ -185,7 +197,7 @@ func (h *history) covers(s *source, offset int64) bool {
 func (h *history) tableHasNothingAfter(time int64) bool {
 	in, isInput := h.source.input.(externalInput)
 	cfg := &h.host.cfg
-	if !isInput || h.source.wasSplit() || h.spec.HoldsRecords || cfg.Cut != nil || cfg.Replay {
+	if !isInput || h.source.wasSplit() || h.spec.HoldsRecords || h.spec.IsMerged || cfg.Cut != nil || cfg.Replay {
 		return false
 	}
 	return h.knowsAllRows && !h.source.hasHead() && max(h.latestRow, in.greatestSeen()) <= time
@@ -194,14 +206,19 @@ func (h *history) tableHasNothingAfter(time int64) bool {
 // IsBypassed implements plan.History.
 func (h *history) IsBypassed() bool { return h.isBypassed }
 
+// IsLoaded implements plan.History.
+func (h *history) IsLoaded() bool { return h.isLoaded }
+
 // NoteMiss implements plan.History.
 func (h *history) NoteMiss(turn *plan.Turn) {
-	h.firstRead.NoteMiss(turn, tableHorizon(h.latestRow, h.source.buffer.offset()))
+	if !h.isServed {
+		h.firstRead.NoteMiss(turn, h.horizon())
+	}
 }
 
 // FindBackdated implements plan.History.
 func (h *history) FindBackdated(key []byte, time int64, turn *plan.Turn) (plan.Version, bool, error) {
-	if !h.isLoaded || !h.versions.mayBeWaitingAt(time) {
+	if !h.versions.mayBeWaitingAt(time) {
 		return plan.Version{}, false, nil
 	}
 	horizon, isLimited := h.firstRead.HorizonAt(turn)
@@ -213,25 +230,13 @@ func (h *history) FindBackdated(key []byte, time int64, turn *plan.Turn) (plan.V
 
 // Find implements plan.History.
 func (h *history) Find(key []byte, time int64, turn *plan.Turn) (plan.Version, bool, error) {
-	if !h.isLoaded {
-		return plan.Version{}, false, nil
-	}
 	horizon, isLimited := h.firstRead.HorizonAt(turn)
 	isVisible := func(v *indexedVersion) bool { return !isLimited || horizon.Includes(v.Time, h.ownOffset(v)) }
-	if h.isServed {
-		v, _, err := h.versions.find(key, time, isVisible)
-		return v.Version, true, err
-	}
-
-	v, found, err := h.versions.find(key, time, func(*indexedVersion) bool { return true })
-	switch {
-	case err != nil:
-	case !found:
-		h.firstRead.NoteMiss(turn, h.horizon())
-	case !isVisible(&v):
+	v, found, err := h.versions.find(key, time, func(v *indexedVersion) bool { return !h.isServed || isVisible(v) })
+	if found && !isVisible(&v) {
 		h.host.warn(h.spec.Table, errAmongMisses)
 	}
-	return v.Version, true, err
+	return v.Version, found, err
 }
 
 var errAmongMisses = errors.New("an old record has found its row, but a rebuild or a replay will not find that row, " +
@@ -247,7 +252,11 @@ func (h *history) ownOffset(v *indexedVersion) int64 {
 	return v.offset
 }
 
+// horizon returns how much of the topic the current lookup has seen.
 func (h *history) horizon() checkpoint.Horizon {
+	if h.isBypassed {
+		return tableHorizon(h.latestRow, h.source.buffer.offset())
+	}
 	if h.isScattered() {
 		return checkpoint.Horizon{Time: h.versions.greatestTime, End: checkpoint.UnknownEnd}
 	}

@@ -77,6 +77,8 @@ type eventTime struct {
 	streamTime int64
 	// latestTurn is the greatest turn that the ordered operators have reached. An earlier record is out of order.
 	latestTurn plan.Turn
+	// latestInStreams replaces latestTurn for old records, see history_order.go.
+	latestInStreams plan.Turn
 	// hasAdvanced is set once this run has reached a turn in order.
 	hasAdvanced bool
 	// marks is nil until an operator asks for [plan.Context.Marks].
@@ -86,7 +88,7 @@ type eventTime struct {
 }
 
 func eventTimeAt(saved *checkpoint.Task) eventTime {
-	return eventTime{streamTime: saved.StreamTime, latestTurn: saved.LatestTurn}
+	return eventTime{streamTime: saved.StreamTime, latestTurn: saved.LatestTurn, latestInStreams: noTurn}
 }
 
 // reach advances latestTurn to a turn. It returns false if the turn is out of order.
@@ -305,7 +307,7 @@ func (t *Task) checkOrder(s *source, head *plan.Record) {
 		s.latestTurn = laterTurn(s.latestTurn, turn)
 	}
 	missedRebuild := turn.Compare(&s.rebuiltTurn) < 0 && !s.wasRebuilt(head)
-	inOrder := t.time.reach(&turn) && !missedRebuild
+	inOrder := t.reach(s, &turn) && !missedRebuild
 	if !inOrder && !s.spec.FromChangelog {
 		t.cfg.OutOfOrder(s.topic)
 	}

@@ -21,6 +21,37 @@ type HistoryCluster interface {
 	FetchHistory(p client.Partition, from int64) Feed
 }
 
+// CommitsCluster is an extension of [HistoryCluster] for an app that can be redeployed.
+type CommitsCluster interface {
+	// Commits returns the app's commits in those of the partitions that have one. It can block.
+	Commits(ctx context.Context, partitions []client.Partition) ([]checkpoint.Commit, error)
+}
+
+// lookUpSiblings returns the value for task.Config.Siblings. It needs the task's positions.
+func (t *Task) lookUpSiblings(ctx context.Context) ([]checkpoint.Commit, error) {
+	cfg := t.worker.cfg
+	cluster, hasCommits := t.worker.cluster.(CommitsCluster)
+	if !hasCommits || cfg.FirstRead == nil || cfg.Cut != nil || len(t.found.sub.Stores) == 0 {
+		return nil, nil
+	}
+	partitionOf := func(s plan.Source) client.Partition {
+		return client.Partition{Topic: s.FullName(cfg.App), Partition: t.ID.Partition}
+	}
+	mayFeedNewCopy := func(s plan.Source) bool {
+		return s.Internal && s.Ordered && t.found.positions[partitionOf(s)].Checkpoint.Task.Commits == 0
+	}
+	if !slices.ContainsFunc(t.found.sub.Sources, mayFeedNewCopy) {
+		return nil, nil
+	}
+	var partitions []client.Partition
+	for _, s := range cfg.Plan.Sources() {
+		if p := partitionOf(s); p.Partition < t.layout.Partitions[p.Topic] {
+			partitions = append(partitions, p)
+		}
+	}
+	return cluster.Commits(ctx, partitions)
+}
+
 // historyLog implements [task.HistoryLog]. It reads one partition at a time, so it needs the memory of one feed.
 type historyLog struct {
 	task         *Task
@@ -41,7 +72,7 @@ type historyLog struct {
 
 // openHistory implements task.Config.OpenHistory.
 func (t *Task) openHistory(table, topic string) task.HistoryLog {
-	return &historyLog{task: t, table: table, topic: topic, spec: state.Spec{Name: fmt.Sprintf("history.%08x", checkpoint.SumOf(table))}}
+	return &historyLog{task: t, table: table, topic: topic, spec: state.Spec{Name: fmt.Sprintf("history.%08x", checkpoint.SumOf(table+"/"+topic))}}
 }
 
 func (l *historyLog) cluster() HistoryCluster { return l.task.worker.cluster.(HistoryCluster) }

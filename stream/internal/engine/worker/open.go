@@ -19,6 +19,7 @@ import (
 // found holds the results of a task's background jobs.
 type found struct {
 	positions map[client.Partition]Position
+	siblings  []checkpoint.Commit
 	// sub is the task's sub-topology, extended with any previous stores that the deployment needs. stores holds the
 	// stores opened so far.
 	deployment *plan.Deployment
@@ -95,6 +96,10 @@ func (t *Task) lookUp(ctx context.Context) (err error) {
 		t.found.deployment = cfg.Deployment()
 	}
 	t.found.sub = cfg.WithPreviousStores(t.ID, t.found.deployment, t.found.positions)
+	t.found.siblings, err = t.lookUpSiblings(ctx)
+	if err != nil {
+		return err
+	}
 	if err := cfg.SetAsidePreviousStores(ctx, t.ID, t.found.deployment, t.found.sub.Stores); err != nil {
 		return err
 	}
@@ -240,7 +245,7 @@ func (t *Task) create() {
 		Progress:   func() plan.Progress { return w.cfg.Topics.Progress(t.Sub.ID) },
 		CacheBytes: w.cfg.CacheBytes(), OutOfOrder: observer.OutOfOrder, Deployment: t.found.deployment,
 		Dropped: observer.Dropped, Warn: observer.Warn, Interrupt: &w.yield, Call: t.queueCall,
-		OpenHistory: t.openHistory, PartitionCount: func(topic string) int32 { return t.layout.Partitions[topic] },
+		Siblings: t.found.siblings, OpenHistory: t.openHistory, PartitionCount: func(topic string) int32 { return t.layout.Partitions[topic] },
 	}
 	if w.cfg.SortBytes != nil {
 		cfg.SortBytes = w.cfg.SortBytes()

@@ -204,6 +204,9 @@ func (m *Monitor) Warn(operator string, err error) {
 		m.incidents.note(time.Now(), status.Disorder, operator, 1, err)
 		return
 	}
+	if errors.Is(err, plan.ErrMissedRow) {
+		m.incidents.note(time.Now(), status.MissedRows, operator, 1, nil)
+	}
 	m.Seldom(operator, func(int) {
 		m.Log.Warn().Err(err).Str("operator", operator).Msg("an operator reported a warning")
 		m.Report(fmt.Errorf("operator %q: %w", operator, err))

@@ -141,6 +141,7 @@ func TestTheFirstRecordThatIsTooLateIsAWarning(t *testing.T) {
 		"after the grace":         {status.LateRecords, func(m *Monitor) { m.Dropped("minutes", plan.DropLate, late(0, time.Second)) }},
 		"after a final result":    {status.LateRecords, func(m *Monitor) { m.Dropped("minutes", plan.DropClosed, plan.MissedError{}) }},
 		"after a timer or lookup": {status.OutOfOrder, func(m *Monitor) { m.OutOfOrder("prices") }},
+		"after an old record":     {status.MissedRows, func(m *Monitor) { m.Warn("prices", plan.ErrMissedRow) }},
 		"after a version's turn":  {status.Disorder, func(m *Monitor) { m.Warn("prices", &plan.DisorderError{Kind: plan.AfterLookup}) }},
 	} {
 		m, _ := newMonitor(t, nil)

@@ -170,6 +170,9 @@ var (
 		"The records were processed, but a lookup or a timer may have missed them, so a replay may give different results. "+
 			"If their producer is slow, increase `Config.OrderDelay`. If another app writes the topic, check whether one of its processes was stuck. "+
 			"If the order doesn't matter to you, add the problem to `Config.ExpectedProblems`.")
+	MissedRows = define("missed-rows", Warning, "Table {subject} has received {count} after old records had looked for them", "row",
+		"Records from before the app first read the table were loaded before their rows, so the join has dropped them or emitted them without a row. "+
+			"Finish importing the table, and then run the app once with `--reset`. The results stay incomplete until then, even after this problem has ended.")
 	Disorder = define("disorder", Warning, "Operator {subject} has received {count} out of timestamp order", "record",
 		"Add `Disorder` to the source, or increase its bound. If several apps write to the topic, give each app its own topic.")
 	LateSamples = define("late-samples", Warning, "Rollup {subject} has received {count}", "late sample",

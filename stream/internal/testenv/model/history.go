@@ -19,30 +19,34 @@ type pastRow struct {
 func withHistories(p Program, input []Event) Program {
 	p = slices.Clone(p)
 	for id := range p {
-		if source, ok := p.sourceOfRows(id); ok && p[source].FirstRead > 0 {
-			p[id].history = p.versionsOf(id, source, input)
+		if sources := p.sourcesOfRows(id); len(sources) > 0 && p[sources[0]].FirstRead > 0 {
+			p[id].history = p.versionsOf(id, sources, input)
 		}
 	}
 	return p
 }
 
-// sourceOfRows returns the From step that a table's rows follow from, record by record, or false if there is none.
-func (p Program) sourceOfRows(table int) (int, bool) {
+// sourcesOfRows returns the From steps that a table's rows follow from, record by record, or nil if they have other causes.
+func (p Program) sourcesOfRows(table int) (sources []int) {
 	if p[table].Op != ToTable && p[table].Op != ToVersionedTable {
-		return 0, false
+		return nil
 	}
-	immediate := []Op{Side, Filter, Peek, Branch, MapValues, FlatMapValues, SelectKey, Map, FlatMap, Repartition, InOrder, Route, Retime, JoinGlobal}
-	id := p[table].In[0]
-	for slices.Contains(immediate, p[id].Op) {
-		id = p[id].In[0]
+	immediate := []Op{Side, Filter, Peek, Branch, MapValues, FlatMapValues, SelectKey, Map, FlatMap, Repartition, InOrder, Route, Retime, JoinGlobal, Merge}
+	for id, s := range p[:table] {
+		switch {
+		case slices.Contains(immediate, s.Op) || !p.isFedBy(table, id):
+		case s.Op == From:
+			sources = append(sources, id)
+		default:
+			return nil
+		}
 	}
-	return id, p[id].Op == From
+	return sources
 }
 
 // versionsOf returns the records that reach a table, by time.
-func (p Program) versionsOf(table, source int, input []Event) (versions []pastRow) {
-	events := slices.DeleteFunc(slices.Clone(input), func(e Event) bool { return e.Source != source })
-	slices.SortStableFunc(events, func(a, b Event) int { return cmp.Compare(a.Partition, b.Partition) })
+func (p Program) versionsOf(table int, sources []int, input []Event) (versions []pastRow) {
+	events := slices.DeleteFunc(slices.Clone(input), func(e Event) bool { return !slices.Contains(sources, e.Source) })
 	m := newMachine(p)
 	m.skips = func(n *node) bool { return !p.isFedBy(table, n.id) }
 	for _, e := range input {
@@ -50,8 +54,14 @@ func (p Program) versionsOf(table, source int, input []Event) (versions []pastRo
 			m.nodes[e.Source].receive(0, Record{Key: e.Key, Value: e.Value, Time: e.Time})
 		}
 	}
-	reached := map[int32]int64{}
-	for _, e := range events {
+	type place struct {
+		source    int
+		partition int32
+	}
+	reached := map[place]int64{}
+	for _, e := range sortedTurns(p, events, func(Turn) int64 { return 0 }) {
+		source := e.Source
+		at := place{source, e.Partition}
 		m.nodes[table].receive = func(_ int, r Record) {
 			var waitsUntil int64
 			switch {
@@ -60,11 +70,11 @@ func (p Program) versionsOf(table, source int, input []Event) (versions []pastRo
 			case p[source].LoadFirst:
 				r.Time = 0
 			case r.Value == "" && p[table].Op == ToTable: // it removes all earlier rows of its key
-				r.Time = max(r.Time, reached[e.Partition])
-			case reached[e.Partition]-r.Time > 60_000:
-				waitsUntil = reached[e.Partition]
+				r.Time = max(r.Time, reached[at])
+			case reached[at]-r.Time > 60_000:
+				waitsUntil = reached[at]
 			}
-			reached[e.Partition] = max(reached[e.Partition], r.Time)
+			reached[at] = max(reached[at], r.Time)
 			versions = append(versions, pastRow{r, waitsUntil})
 		}
 		m.nodes[source].receive(0, Record{Key: e.Key, Value: e.Value, Time: e.Time})
@@ -102,12 +112,12 @@ func (n *node) rowOf(table *node, key string, r Record, at int64) string {
 	for _, step := range n.nodes {
 		p = append(p, *step.Step)
 	}
-	source, _ := p.sourceOfRows(table.id)
+	sources := p.sourcesOfRows(table.id)
 	time := r.Time
 	if r.created && table.Op == ToTable {
 		time = max(time, n.now)
 	}
-	if time >= p[source].FirstRead || p.isFedBy(n.In[0], source) {
+	if time >= p[sources[0]].FirstRead || slices.ContainsFunc(sources, func(source int) bool { return p.isFedBy(n.In[0], source) }) {
 		return table.lookup(key, at)
 	}
 	if current := table.row(key); current.Value != "" && current.Time <= time && !table.isWaitingAt(key, time) {

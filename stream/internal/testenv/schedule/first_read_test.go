@@ -136,3 +136,31 @@ func TestBacklogDoesNotPauseForEachChunk(t *testing.T) {
 		t.Errorf("the app has looked up offsets %d times, want 1 to 5", n)
 	}
 }
+
+// The table's first row is waiting for its turn, so the task doesn't fetch the second one. Only a further pause can find that row.
+func TestBacklogFindsARowThatWasImportedASecondAgo(t *testing.T) {
+	const sales, importedAt = 3000, 100
+	var w *schedule.World
+	w = startEmpty(t, func(top *topology.Topology) *textStream {
+		imports := func(sale string) string {
+			if sale == fmt.Sprint(importedAt) {
+				w.Write("prices", partitionOfTea, at(today, "tea", "2"))
+				w.Suspend(time.Second)
+			}
+			return sale
+		}
+		return salesIn(top).MapValues(imports).JoinTable(pricesIn(top), withPrice)
+	}, 0, new(today))
+	w.LimitChunks(2)
+	w.Write("prices", partitionOfTea, at(today, "oil", "1"))
+	for n := range int64(sales) {
+		writeByKey(w, "sales", at(lastYear+n, "tea", fmt.Sprint(n)))
+	}
+	w.Finish()
+	if got := values(&w.Outcome); w.Err() != nil || !slices.Contains(got, fmt.Sprint(sales-1, "=2")) {
+		t.Errorf("%d sales have found their row, but not the last one; %v", len(got), w.Err())
+	}
+	if !warns(&w.Outcome, plan.ErrMissedRow.Error()) {
+		t.Errorf("the earlier sales have missed the row, but the warnings are %q", w.Warnings)
+	}
+}

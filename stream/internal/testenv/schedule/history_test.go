@@ -67,6 +67,10 @@ var lookupShapes = map[string]func(top *topology.Topology) *textStream{
 	"versioned": func(top *topology.Topology) *textStream {
 		return salesIn(top).JoinTable(top.From(topic("prices")).ToVersionedTable("price", time.Hour), withPrice)
 	},
+	"merged with itself": func(top *topology.Topology) *textStream {
+		prices := top.From(topic("prices"))
+		return salesIn(top).JoinTable(prices.Merge(prices.Repartition("again")).ToTable("price"), withPrice)
+	},
 	"mapped and filtered": func(top *topology.Topology) *textStream {
 		marked := top.From(topic("prices")).MapValues(func(price string) string { return "$" + price }).ToTable("price")
 		prices := marked.Filter(func(price string) bool { return price != "$4" }).MapValues(func(price string) string { return price[1:] })
@@ -89,9 +93,9 @@ func firstDayWorld(t *testing.T, join func(*topology.Topology) *textStream, seed
 // startEmpty is like firstDayWorld, but takes the current event time from now.
 func startEmpty(t *testing.T, join func(*topology.Topology) *textStream, seed uint64, now *int64) *schedule.World {
 	t.Helper()
-	options := schedule.Options{FirstRead: func() int64 { return *now }, Calm: seed == 0}
+	options := schedule.Options{FirstRead: func() int64 { return *now }, Calm: seed == 0, Start: time.UnixMilli(today)}
 	p := build(t, func(top *topology.Topology) { join(top).To(topic("out")) })
-	w, err := schedule.NewWorld(p, map[string]int32{"sales": 2, "prices": 2}, seed, options)
+	w, err := schedule.NewWorld(p, map[string]int32{"sales": 2, "prices": 2, "more": 2}, seed, options)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,6 +139,29 @@ func TestOldRecordsFindTheRowOfTheirTimeOrElseTheFirst(t *testing.T) {
 						w.Restart()
 					}
 				}
+				checkResults(t, w, pricedSales)
+			})
+		}
+	}
+}
+
+func TestOldRecordsFindTheRowsOfMergedStreams(t *testing.T) {
+	for name, merge := range map[string]func(prices, more *textStream) *textStream{
+		"directly":      func(prices, more *textStream) *textStream { return prices.Merge(more) },
+		"repartitioned": func(prices, more *textStream) *textStream { return prices.Merge(more).Repartition("all") },
+	} {
+		for seed := range uint64(4) {
+			t.Run(fmt.Sprint(name, " ", seed), func(t *testing.T) {
+				w := firstDayWorld(t, func(top *topology.Topology) *textStream {
+					return salesIn(top).JoinTable(merge(top.From(topic("prices")), top.From(topic("more"))).ToTable("price"), withPrice)
+				}, seed)
+				for i, price := range importedPrices {
+					writeByKey(w, []string{"prices", "more"}[(i+int(seed))%2], price)
+				}
+				if seed < 2 {
+					w.Settle(0)
+				}
+				writeByKey(w, "sales", oldSales...)
 				checkResults(t, w, pricedSales)
 			})
 		}

@@ -20,7 +20,7 @@ func Table[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) any {
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
 		}
-		history.NoteRecord(r.Time.UnixMilli())
+		stores.NoteInHistory(history, spec.Key, r, in.NoValue(r))
 		value, err := own(r)
 		if err == nil && !in.NoValue(r) {
 			err = t.Check(value)
@@ -69,7 +69,7 @@ func Versioned[K, V any](spec run.Input[K, V], i *run.Instance, n *graph.Node) a
 		if in.NoKey(r) {
 			return in.Drop(plan.DropNullKey)
 		}
-		history.NoteRecord(r.Time.UnixMilli())
+		stores.NoteInHistory(history, spec.Key, r, in.NoValue(r))
 		value, err := own(r)
 		if err != nil {
 			return in.Handle(err, r)

@@ -31,6 +31,17 @@ func (v *VersionedTable[K, V]) AddHistory(i *run.Instance, n *graph.Node, values
 	return v.table.AddHistory(i, n, values)
 }
 
+// NoteInHistory tells a table's history of a record that the table is about to process. history may be nil.
+func NoteInHistory[K, V any](history *run.History, keys run.Serde[K], r *run.Record[K, V], isTombstone bool) {
+	history.NoteRecord(r.Time.UnixMilli(), isTombstone)
+	if isTombstone || !history.WatchesKeys() {
+		return
+	}
+	if key, err := keys.Append(nil, r.Key); err == nil { // otherwise the table will apply its error policy
+		history.CheckRow(key, r.Time.UnixMilli())
+	}
+}
+
 func versionWriter[K, V any](keys run.Serde[K], values run.Serde[V]) run.VersionWriter {
 	return func(add func(key []byte, v plan.Version)) any {
 		nullKey, nullValue := run.NullCheck[K](), run.NullCheck[V]()
@@ -69,28 +80,31 @@ func (t *tableWithHistory[K, V]) Lookup(key K, at int64) (value V, found bool, e
 	isOfItsTime := isPresent && e.Timestamp <= time
 	t.latest.Cache.lookedUp(e)
 
-	turn := &t.i.Stamp.Turn
 	var version plan.Version
-	var isKnown bool
 	switch {
 	case t.history.IsBypassed() && !isOfItsTime:
 		value, found, err = t.table.Lookup(key, at)
 		if !found && err == nil {
-			t.history.NoteMiss(turn)
+			t.history.NoteMiss(t.latest.raw)
 		}
 		return value, found, err
-	case !isOfItsTime:
-		version, isKnown, err = t.history.Find(t.latest.raw, time, turn)
-	case !t.history.IsBypassed():
-		version, isKnown, err = t.history.FindBackdated(t.latest.raw, time, turn)
+	case t.history.IsBypassed() || !t.history.IsLoaded():
+		if !isOfItsTime {
+			return t.table.Lookup(key, at)
+		}
+	case isOfItsTime:
+		version, found, err = t.history.FindBackdated(t.latest.raw, time)
+	default:
+		version, found, err = t.history.Find(t.latest.raw, time)
 	}
-	switch ttl := t.i.Graph.Nodes[t.node.Origin].TTL.MS; {
+	switch ttl := t.history.TTL(); {
 	case err != nil:
 		return value, false, run.Broken(t.i, t.node.Name, err)
-	case !isKnown && isOfItsTime:
+	case !found && isOfItsTime:
 		return current, true, nil
-	case !isKnown:
-		return t.table.Lookup(key, at)
+	case !found:
+		t.history.NoteMiss(t.latest.raw)
+		return value, false, nil
 	case version.Removed, ttl > 0 && time-version.Time >= ttl:
 		return value, false, nil
 	}
