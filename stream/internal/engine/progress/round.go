@@ -27,6 +27,8 @@ type round struct {
 	// misses says which lookups had waited long enough when a proof of order got its first targets. stragglers says the same
 	// about the wait for stragglers.
 	misses, stragglers *plan.Misses
+	// afterStragglers is set only in a round through an upstream app, see [sorting.noteStragglers].
+	afterStragglers *Snapshot
 }
 
 // roundUntil starts a round for the input from before a wall time. The snapshot must include all of that input.
@@ -41,7 +43,7 @@ func (r *round) advance(snapshot *Snapshot) bool {
 		for _, topic := range r.stages[0] {
 			now, then := snapshot.Topics[topic], r.targets.Topics[topic]
 			for i, p := range now[:min(len(now), len(then))] {
-				if p.Behind(min(then[i].End, p.End)) { // the end offset drops if the topic is recreated
+				if p.Behind(min(then[i].End, p.End)) && !r.holdsForLater(topic, i, &p) { // the end offset drops if the topic is recreated
 					return false
 				}
 				if p.Calling != 0 && (oldestCall == 0 || p.Calling < oldestCall) {

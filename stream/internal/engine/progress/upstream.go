@@ -204,6 +204,7 @@ type link struct {
 	// isAbandoned is set while the reader doesn't wait for the app.
 	isAbandoned bool
 	backlog     backlog
+	sorting     sorting
 	// wait is nil unless the app is noticeably behind.
 	wait *UpstreamWait
 }
@@ -231,6 +232,8 @@ func (l *link) observe(s *Snapshot, life UpstreamLife, now, patienceMS int64) {
 	}
 	if wait.Stopped { // a restart of the reader must not begin the wait again
 		wait.ProgressAt = min(wait.ProgressAt, life.StoppedAt)
+	} else {
+		patienceMS += l.sorting.allowanceMS()
 	}
 	mayHaveInput := s == nil || len(l.rounds) > 0
 	wait.GivenUp = mayHaveInput && now-wait.ProgressAt >= patienceMS
@@ -249,6 +252,8 @@ func (l *link) observe(s *Snapshot, life UpstreamLife, now, patienceMS int64) {
 // advance applies a snapshot to the rounds, and notes whether the app has made progress.
 func (l *link) advance(s *Snapshot, now int64) {
 	l.isPrompt = !l.isDelayed && !slices.ContainsFunc(slices.Concat(l.stages...), s.expectsBacklog)
+	l.sorting = sortingIn(s, l.topics)
+	l.sorting.noteStragglers(l.rounds, s)
 	fed := s.fedUntil(l.stages...)
 	next := roundUntil(fed, s, l.stages)
 	next.first = s
@@ -263,7 +268,7 @@ func (l *link) advance(s *Snapshot, now int64) {
 	oldest := l.rounds[0]
 	done := workDoneIn(oldest, s, l.topics)
 	switch {
-	case isHeldUp(oldest, fed, s.Began): // the app isn't to blame, and that wait has its own limit
+	case isHeldUp(oldest, fed, s.Began), l.sorting.excuses(oldest, s.Began): // the app isn't to blame, and that wait has its own limit
 		l.progressAt = now
 		l.stall = nil
 	case l.stall != nil && l.stall.lastsIn(s):

@@ -294,3 +294,53 @@ func TestUpstreamIsPromptOnlyIfItsWriterIs(t *testing.T) {
 		t.Error("the reader waits for stragglers from an app that has ended")
 	}
 }
+
+// sort makes crm hold the sign-ups from an offset on, after it has read all but some of them.
+func (w *upstreamWorld) sort(bound time.Duration, oldest, end, unread int64) {
+	p := Partition{Committed: oldest, End: end}
+	p.Checkpoint.Input.Unsorted = &checkpoint.Unsorted{DisorderMS: bound.Milliseconds(), NextDisorderMS: bound.Milliseconds()}
+	p.Checkpoint.Input.Sorter = &checkpoint.Sorter{ReadUntil: end - unread}
+	w.topics["signups"][0] = p
+}
+
+func TestUpstreamThatSortsIsNotStalled(t *testing.T) {
+	w := newUpstreamWorld()
+	caughtUp := w.now
+	for minute := range int64(19) {
+		w.sort(10*time.Minute, 0, 2+minute, 1)
+		w.run(time.Minute)
+		w.expect(t, caughtUp, "awaits crm")
+		if w.Waits()[0].Overdue {
+			t.Fatalf("crm is overdue after %d minutes", minute)
+		}
+	}
+	w.topics["signups"][0] = Partition{Committed: 20, End: 20}
+	caughtUp = w.run(time.Second)
+	w.expect(t, caughtUp)
+
+	w.sort(time.Second, 20, 21, 0) // crm has a long idle time
+	w.run(time.Hour)
+	w.expect(t, caughtUp, "awaits crm")
+	w.lives["crm"] = UpstreamLife{StoppedAt: w.now}
+	w.expect(t, w.run(UpstreamPatience), "gave up crm")
+}
+
+func TestUpstreamThatSortsCanStall(t *testing.T) {
+	w := newUpstreamWorld()
+	caughtUp := w.now
+	w.sort(time.Minute, 0, 5, 1)
+	w.run(UpstreamPatience + 3*time.Minute)
+	w.expect(t, caughtUp, "awaits crm")
+	w.expect(t, w.run(time.Second), "gave up crm")
+}
+
+func TestUpstreamsRecordFromAFastClockIsNotAwaited(t *testing.T) {
+	w := newUpstreamWorld()
+	for second := range int64(600) {
+		w.sort(2*time.Second, 0, 2+second, 0)
+		w.run(time.Second)
+		if !w.HasFed(w.now-10_000) || (second >= 4 && w.HasFed(w.now-4000)) {
+			t.Fatalf("after %d s, the reader waits for %+v", second, w.Waits())
+		}
+	}
+}
