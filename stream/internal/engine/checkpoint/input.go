@@ -115,11 +115,30 @@ type Unsorted struct {
 	ChangeAt       int64 `cbor:"6,keyasint,omitzero" unit:"offset"`
 	NextDisorderMS int64 `cbor:"7,keyasint,omitzero" unit:"number"`
 	// OldestTime is the turn time of the record at the committed offset, or plan.NoTime. If a restarted task computes
-	// a different time, the program's EventTime function has changed, and the task refuses to continue.
+	// a different time, the program's EventTime function has changed, and the task refuses to continue. Read it with
+	// [Unsorted.Oldest], because [Unsorted.Fence] changes it.
 	OldestTime int64 `cbor:"8,keyasint,omitzero" unit:"time"`
 	// LastPromise is the promise that applied to the last record read. It is set only along with [Sorter]. A restarted
 	// task can't always compute it again, because compaction may have removed the record that raised it.
 	LastPromise PromiseFrom `cbor:"9,keyasint,omitzero"`
+}
+
+// fenceBase maps the times from plan.NoTime on to values that no turn can have, and back.
+const fenceBase = 2*plan.NoTime - 1
+
+// Fence keeps a process of Leat 0.3 from continuing with the checkpoint. That process finds a wrong OldestTime, and so fails the task before it
+// has processed a record. Unlike an unknown field, this leaves its other tasks running. Call it once, after setting OldestTime.
+func (u *Unsorted) Fence() { u.OldestTime = fenceBase - u.OldestTime }
+
+// IsFenced reports whether [Unsorted.Fence] was called.
+func (u *Unsorted) IsFenced() bool { return u.OldestTime < plan.NoTime }
+
+// Oldest returns the turn time of the record at the committed offset, or plan.NoTime.
+func (u *Unsorted) Oldest() int64 {
+	if u.IsFenced() {
+		return fenceBase - u.OldestTime
+	}
+	return u.OldestTime
 }
 
 // PromiseFrom says that the records from Offset on have turns at Time or later.

@@ -20,7 +20,11 @@ func openUnsorted(p *partition, saved *checkpoint.Input) input {
 	in := &sortingInput{unsortedClock: clock, sortedQueue: openSortedQueue(p, saved.Sorter)}
 	in.lastPromise = saved.Unsorted.LastPromise
 	in.released.Turn.Rank = p.rank // match the reread records, whose rank a deploy may have changed
-	if time := saved.Unsorted.OldestTime; time != plan.NoTime {
+	in.believedUntil = max(saved.Unsorted.Oldest(), in.lastPromise.Time+clock.time.Disorder)
+	if saved.Unsorted.IsFenced() {
+		in.fencedUntil = saved.Sorter.ReadUntil
+	}
+	if time := saved.Unsorted.Oldest(); time != plan.NoTime {
 		in.sample = &turnSample{offset: p.buffer.offset(), time: time}
 	}
 	return in
@@ -96,6 +100,8 @@ type sortingInput struct {
 	// lastPromise is the minimum turn time that applied to the last record read, and the offset from which it applied. It
 	// is saved in checkpoints; see keepPromise.
 	lastPromise checkpoint.PromiseFrom
+	// fencedUntil is the offset after the last record that Leat 0.3 would sort differently, see unsorted_fence.go.
+	fencedUntil int64
 }
 
 var _ orderedInput = (*sortingInput)(nil)
@@ -122,6 +128,9 @@ func (in *sortingInput) save() checkpoint.Input {
 		saved.Unsorted.OldestTime = oldest.clock.time
 	} else if in.isSample(in.position()) {
 		saved.Unsorted.OldestTime = in.sample.time
+	}
+	if saved.Sorter != nil && in.position() < in.fencedUntil {
+		saved.Unsorted.Fence()
 	}
 	return saved
 }
@@ -152,6 +161,9 @@ func (in *sortingInput) readAhead() (input, error) {
 		stamp, after := in.read(r, eventTime, !in.isRecovering())
 		if in.isSample(r.Offset) && stamp.Time != in.sample.time {
 			return nil, in.changedEventTimeError(stamp.Time)
+		}
+		if in.wasSortedDifferently(eventTime, stamp.Time, after) {
+			in.fencedUntil = max(in.fencedUntil, r.Offset+1)
 		}
 		in.host.markDirty()
 		if err := in.sortNext(stamp, restartClock{time: stamp.Time, before: in.time}); err != nil {

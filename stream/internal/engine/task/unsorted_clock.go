@@ -19,6 +19,8 @@ type unsortedClock struct {
 	idle bool
 	// hasPromptWriters is the latest [plan.InputProgress.HasPromptWriters].
 	hasPromptWriters bool
+	// believedUntil is a time that the previous run is known to have believed, because it has sorted records there.
+	believedUntil int64
 	// floor is the time to which idleness has advanced the watermark. It never affects turns.
 	floor int64
 	// aged is the latest [plan.InputProgress.Aged] that applies, or 0. nextAged applies once the input has read up to
@@ -117,7 +119,11 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 
 // believes reports whether a time that is months ahead of the partition's is taken for a real gap. A record that is read again
 // must get the same turn as before, although the clock has moved on. It was believed only if the input has seen its time.
+// Leat 0.3 didn't consult the clock, so the previous run may also have believed a time that is still far in the future.
 func (c *unsortedClock) believes(time int64, isNew bool) bool {
+	if !isNew && time <= c.believedUntil {
+		return true
+	}
 	return c.host.aheadOfClock(time) <= farFutureMS && (isNew || time <= c.seen)
 }
 

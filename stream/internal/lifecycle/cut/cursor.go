@@ -76,7 +76,7 @@ func (c *cursor) hasUnread() bool { return c.next < c.end && !hasGivenUp(c.serve
 // before a time. For example, another partition may have released its last records first, because it became idle earlier.
 func (c *cursor) holdsRecordUntil(time int64) bool {
 	sorting := c.served.Checkpoint.Input.Unsorted
-	return sorting != nil && sorting.OldestTime != plan.NoTime && sorting.OldestTime <= time && !hasGivenUp(c.served)
+	return sorting != nil && sorting.Oldest() != plan.NoTime && sorting.Oldest() <= time && !hasGivenUp(c.served)
 }
 
 func (c *cursor) mayHaveRecordsUntil(time int64) bool { return c.hasUnread() && c.passed < time }
