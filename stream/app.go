@@ -234,7 +234,10 @@ func (a *App) run(ctx context.Context) (err error) {
 	defer start(func(ctx context.Context) { a.countDeadLetters(ctx, p) })()
 	defer start(p.whenSettled(func(ctx context.Context) { a.watchRecords(ctx, p) }))()
 	defer start(p.whenSettled(func(ctx context.Context) {
-		p.meter.Run(ctx, a.limits(), p.wakeWorkers)
+		p.meter.Run(ctx, a.limits(), func() {
+			p.placement.Observe()
+			p.wakeWorkers()
+		})
 	}))()
 	defer start(p.whenSettled(func(ctx context.Context) {
 		p.Watcher.Watch(ctx, a.watchInterval, a.cfg.InstanceID != "", p.member.Reassign, p.isAdmitted)

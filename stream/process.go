@@ -333,10 +333,13 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	m := a.monitor
 	// Never read records from aborted transactions.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
-	p.placement, err = placement.New(ctx, placement.Config{Base: p.Base, Progress: p.meter.Progress, Joined: p.meter.Joined, Wake: p.wakeWorkers})
+	p.placement, err = placement.New(ctx, placement.Config{
+		Base: p.Base, Progress: p.meter.Progress, Joined: p.meter.Joined, TakesSnapshots: p.meter.TakesSnapshots, Hurry: p.meter.Hurry, Wake: p.wakeWorkers,
+	})
 	if err != nil {
 		return err
 	}
+	p.meter.AddChecked = p.placement.AddChecked
 	engine := a.workerConfig(ctx, p)
 	damages, stopWatching := unreadable.Watch(p.Base)
 	p.atEnd(stopWatching)

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,6 +38,8 @@ type strayShop struct {
 	cities, orders, parcels string
 	// rekeys sends the orders through a repartition.
 	rekeys bool
+	// onOrder is called for each lookup, unless it is nil.
+	onOrder func(order string)
 	// second is the event time of the last write.
 	second int64
 }
@@ -65,7 +69,12 @@ func (s *strayShop) version(version int, declared ...string) *topology.Plan {
 	if s.rekeys {
 		orders = orders.Repartition("by-customer")
 	}
-	orders.LeftJoinTable(cityOf, func(order, city string, _ bool) string { return order + " to " + city }).To(textTopic(s.parcels))
+	orders.LeftJoinTable(cityOf, func(order, city string, _ bool) string {
+		if s.onOrder != nil {
+			s.onOrder(order)
+		}
+		return order + " to " + city
+	}).To(textTopic(s.parcels))
 	return build(s.t, top)
 }
 
@@ -243,6 +252,62 @@ func TestJoinStopsAtARowInAnotherTask(t *testing.T) {
 			old.stop()
 			s.awaitProcessed(next)
 			s.expect(parcelsOf("tea to Oslo", 0, 40), parcelsOf("tea to Rome", 40, 41))
+		})
+	}
+}
+
+// The table is ahead of the order, so the merge doesn't wait. The task with the stray is busy, and doesn't fetch it.
+func TestLookupWaitsForTheCheckOfABusyTable(t *testing.T) {
+	slow.Extra(t)
+	for _, processes := range []int{1, 2} {
+		t.Run(fmt.Sprint("processes=", processes), func(t *testing.T) {
+			s := newStrayShop(t)
+			var isBusy atomic.Bool
+			release := make(chan struct{})
+			resume := sync.OnceFunc(func() { close(release) })
+			defer resume()
+			s.onOrder = func(order string) {
+				if order == "slow" {
+					isBusy.Store(true)
+					<-release
+				}
+			}
+			var apps []*running
+			for range processes {
+				apps = append(apps, s.start(s.program(), func(cfg *stream.Config) { cfg.Workers = 4 }))
+			}
+			await.True(t, "the processes share the tasks", func() bool {
+				return !slices.ContainsFunc(apps, func(app *running) bool { return len(app.Health().Tasks) != 4/processes })
+			})
+			customerIn := func(partition int32) (n int) {
+				for byMurmur2(fmt.Append(nil, "c", n)) != partition {
+					n++
+				}
+				return n
+			}
+			mover := customerIn(1)
+			other := customerIn(2)
+			s.place(s.cities, byMurmur2, "Oslo", 0, 40)
+			s.second = 20
+			s.placeCopies(s.cities, func(key []byte) []int32 {
+				return slices.DeleteFunc([]int32{byMurmur2(key)}, func(partition int32) bool { return partition != 1 })
+			}, "Bern", 100, 140)
+			s.second = 1
+			s.place(s.orders, byMurmur2, "tea", mover, mover+1)
+			s.awaitRows(s.parcels, map[string]string{fmt.Sprint("c", mover): "tea to Oslo"})
+			s.place(s.orders, byMurmur2, "slow", other, other+1)
+			await.True(t, "the task is busy", isBusy.Load)
+
+			s.place(s.cities, astray, "Rome", mover, mover+1)
+			s.place(s.orders, byMurmur2, "milk", mover, mover+1)
+			for _, app := range apps {
+				app.awaitStray(s.cities)
+			}
+			resume()
+			for _, app := range apps {
+				app.stopped()
+			}
+			s.expect(parcelsOf("tea to Oslo", mover, mover+1), parcelsOf("slow to Oslo", other, other+1))
 		})
 	}
 }

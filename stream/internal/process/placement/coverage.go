@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 )
 
 // offsets has an offset for each of some partitions.
@@ -20,6 +21,8 @@ type coverage struct {
 	due offsets
 	// isAhead is set during a scan if a task has read past cleared.
 	isAhead bool
+	// clearance limits the streams that look up a table.
+	clearance clearance
 
 	// failingSince is the time of the first scan that has failed since the last success, or zero.
 	failingSince time.Time
@@ -65,7 +68,29 @@ func (c *coverage) successor() *coverage {
 	return next
 }
 
-func (c *coverage) check(p client.Partition, next int64) { c.checked[p] = max(c.checked[p], next) }
+func (c *coverage) check(p client.Partition, next int64) {
+	c.checked[p] = max(c.checked[p], next)
+	c.clearance.check(p, next)
+}
+
+// observe takes a snapshot's end offsets for the streams and their tables. joined says how far other processes have checked.
+func (c *coverage) observe(lookups, rows offsets, joined plan.Offsets) {
+	c.clearance.observe(lookups, rows, func(p client.Partition, end int64) bool {
+		return max(c.checked[p], joined.At(p.Topic, p.Partition)) >= end
+	})
+}
+
+// limit returns the offset below which a partition's lookups may run.
+func (c *coverage) limit(p client.Partition) int64 {
+	if c.hasGivenUp {
+		return unlimited
+	}
+	return c.clearance.limit(p)
+}
+
+func (c *coverage) needsScout() bool {
+	return c.phase == following && !c.hasGivenUp && len(c.clearance.claims) > 0
+}
 
 func (c *coverage) fetch(p client.Partition, next int64) {
 	c.check(p, next)
@@ -124,6 +149,7 @@ func (c *coverage) failScan(ends offsets, since, now time.Time) bool {
 	}
 	c.phase = following
 	c.hasGivenUp = true
+	c.clearance.release()
 	if len(ends) > 0 {
 		c.stuck = c.gaps(ends)
 		for p := range c.stuck {

@@ -16,9 +16,15 @@
 // Suppose that a customer's row belongs in partition 1, but is in partition 2. Task 1 never reads that row, and would
 // publish the customer's orders as unmatched. So a join also depends on the partitions that its task doesn't read.
 //
-// While the app keeps up, task 2 fetches the row before task 1 has finished waiting for it. But task 2 may have a backlog,
-// or be restoring, or belong to a process that has died. So each process tracks how far every partition of a join has been
-// checked. A committed offset counts, because its task has checked the records before it.
+// Each process tracks how far every partition of a join has been checked. A committed offset counts, because its task has
+// checked the records before it.
+//
+// A lookup publishes its result at once. So its reader withholds it until all rows that were written before it have been
+// checked, see [clearance]. If the table is quiet, that takes only two snapshots. If it is busy, a [scout] reads the new rows.
+//
+// Other joins don't wait record by record. A stream join declares a record unmatched only after its grace period, and a join
+// of tables corrects its results once the row arrives. But the task with the stray may have a backlog, or be restoring, or
+// belong to a process that has died.
 //
 // If records stay unchecked for a [checkInterval], the process asks the plan topic whether another process has stopped at a
 // stray. If they are records that a join looks up, it also reads them itself, and holds the tasks that might need them

@@ -38,6 +38,12 @@ type group struct {
 	ownTopics []string
 	// isJoin is set if one task's results can depend on a stray in another task.
 	isJoin bool
+	// lookups is empty unless other programs write the table.
+	lookups []lookup
+	// snapshots is the last observed [plan.Progress.Snapshots]. It belongs to the caller of [Guard.Observe].
+	snapshots int64
+	// scout is nil unless one has been started. It belongs to the group's goroutine.
+	scout *scout
 
 	// preparing lets one task at a time run prepare.
 	preparing *semaphore.Weighted
@@ -65,12 +71,18 @@ func newGroup(cfg *Config, notes *notebook, sub *plan.SubTopology, sources []pla
 	for _, s := range sources {
 		isLookedUp := keys.IsLookedUp(sub, s)
 		g.isJoin = g.isJoin || isLookedUp
+		index := slices.IndexFunc(sub.Sources, func(other plan.Source) bool { return other.Operator == s.Operator && !other.Redrive })
+		if s.Ordered && keys.LooksUp(sub, s) {
+			g.lookups = append(g.lookups, lookup{topic: s.FullName(cfg.App), index: index})
+		}
 		if s.Internal || s.ReadsEvents() || cfg.Topics.Plan().FeedOf(s.Name) != nil {
 			g.ownTopics = append(g.ownTopics, s.FullName(cfg.App))
 			continue
 		}
-		index := slices.IndexFunc(sub.Sources, func(other plan.Source) bool { return other.Operator == s.Operator && !other.Redrive })
 		g.inputs = append(g.inputs, input{Source: s, index: index, isLookedUp: isLookedUp})
+	}
+	if !slices.ContainsFunc(g.inputs, func(in input) bool { return g.isTable(in.Name) }) {
+		g.lookups = nil
 	}
 	return g
 }
@@ -94,8 +106,11 @@ func (g *group) change(f func()) {
 	f()
 	isHeld := len(g.strays) > 0 || g.coverage.holds()
 	wasHeld := g.isHeld.Swap(isHeld)
+	hasNews := g.coverage.clearance.hasNews
+	g.coverage.clearance.hasNews = false
 	g.mu.Unlock()
-	if wasHeld && !isHeld {
+	isReleased := wasHeld && !isHeld
+	if isReleased || hasNews {
 		g.cfg.Wake()
 	}
 }
@@ -143,6 +158,7 @@ func (g *group) ask(topic string, unknown []unknownKey) {
 func (g *group) run(ctx context.Context) {
 	ticks := time.NewTicker(checkInterval)
 	defer ticks.Stop()
+	defer g.dismissScout()
 	for {
 		isTick := false
 		var nextTick <-chan time.Time
@@ -166,6 +182,8 @@ func (g *group) run(ctx context.Context) {
 		}
 		if g.isJoin && !g.isStopped() {
 			g.keepUp(ctx, isTick)
+		} else {
+			g.dismissScout()
 		}
 	}
 }

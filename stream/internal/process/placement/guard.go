@@ -20,6 +20,9 @@ type Config struct {
 	Progress func(sub int) plan.Progress
 	// Joined returns how far the app's tasks have read the inputs of its joins, as of the latest snapshot. The result can be nil.
 	Joined func() plan.Offsets
+	// TakesSnapshots reports whether this process took the latest snapshot itself, and Hurry requests an early one.
+	TakesSnapshots func() bool
+	Hurry          func()
 	// Wake wakes the workers.
 	Wake func()
 }
@@ -76,6 +79,20 @@ func (g *Guard) IsHeld(sub int) bool {
 	return slices.ContainsFunc(g.groups[sub], func(checked *group) bool { return checked.isHeld.Load() })
 }
 
+// Observe must be called after each snapshot, from one goroutine.
+func (g *Guard) Observe() {
+	for _, checked := range slices.Concat(g.groups...) {
+		checked.observe()
+	}
+}
+
+// AddChecked raises the offsets for [Config.Joined] to those that this process has checked.
+func (g *Guard) AddChecked(joined plan.Offsets) {
+	for _, checked := range slices.Concat(g.groups...) {
+		checked.addChecked(joined)
+	}
+}
+
 // Err describes the strays at which the process has stopped, or returns nil.
 func (g *Guard) Err() error {
 	var found []error
@@ -92,6 +109,9 @@ func (g *Guard) Open(p client.Partition) *Reader {
 		if input, isChecked := checked.open(p.Topic); isChecked {
 			r.group = checked
 			r.input = input
+		}
+		if checked.looksUp(p.Topic) && len(checked.currentView().rule.Group().Inputs) > 0 {
+			r.lookups = checked
 		}
 	}
 	return r

@@ -18,13 +18,48 @@ type Reader struct {
 	group *group
 	// input identifies the topic that the feed reads, which may get replaced.
 	input keys.Input
-	// kept is the chunk that the task must not see yet, or nil. keptBy is the view that has refused it.
+	// kept is the chunk that has yet to pass the check, or nil. keptBy is the view that has refused it.
 	kept   *worker.Chunk
 	keptBy *view
+
+	// lookups is the group whose tables the records look up, or nil.
+	lookups *group
+	// uncleared is the part of a checked chunk that waits for its [clearance], or nil.
+	uncleared *worker.Chunk
 }
 
-// Next returns the next chunk of fetch, or nil if that chunk has to wait. It then doesn't call fetch until it has returned the chunk.
+// Next returns the records of fetch that the task may see, or nil. It doesn't call fetch again until it has returned a whole chunk.
 func (r *Reader) Next(fetch func() (*worker.Chunk, error)) (*worker.Chunk, error) {
+	chunk := r.uncleared
+	if chunk == nil {
+		var err error
+		chunk, err = r.nextChecked(fetch)
+		if chunk == nil || err != nil || r.lookups == nil {
+			return chunk, err
+		}
+	}
+	chunk, r.uncleared = split(chunk, r.lookups.cleared(r.partition, chunk.Records))
+	return chunk, nil
+}
+
+// split divides a chunk after n records. Either part can be nil.
+func split(chunk *worker.Chunk, n int) (head, rest *worker.Chunk) {
+	switch n {
+	case len(chunk.Records):
+		return chunk, nil
+	case 0:
+		return nil, chunk
+	}
+	head = new(*chunk)
+	head.Records = chunk.Records[:n:n]
+	head.Next = chunk.Records[n].Offset
+	head.CaughtUp = false
+	rest = &worker.Chunk{Records: chunk.Records[n:], Next: chunk.Next, LeaderEpoch: chunk.LeaderEpoch, CaughtUp: chunk.CaughtUp, Start: chunk.Start}
+	return head, rest
+}
+
+// nextChecked returns the next chunk of fetch, or nil if that chunk has a stray or an unknown key.
+func (r *Reader) nextChecked(fetch func() (*worker.Chunk, error)) (*worker.Chunk, error) {
 	chunk := r.kept
 	if chunk == nil {
 		var err error
@@ -74,7 +109,7 @@ func (r *Reader) drop(chunk *worker.Chunk, offsets []int64) {
 }
 
 // Keeps reports whether the reader still needs the feed's last chunk.
-func (r *Reader) Keeps() bool { return r.kept != nil }
+func (r *Reader) Keeps() bool { return r.kept != nil || r.uncleared != nil }
 
 // Close ends the reading.
 func (r *Reader) Close() {

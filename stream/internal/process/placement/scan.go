@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/topics/keys"
 )
@@ -39,23 +40,29 @@ var (
 //  3. the plan topic, which has other processes' scans and strays;
 //  4. the records themselves.
 //
-// Before a join's first record, it goes through all four.
+// Before a join's first record, it goes through all four. So it does if snapshots haven't cleared a lookup within a tick.
 func (g *group) keepUp(ctx context.Context, isTick bool) {
 	var c *coverage
 	var current phase
+	var mustScan bool
 	g.change(func() {
 		c = g.coverage
 		if g.readers == 0 {
 			c.phase = unread
 		}
 		current = c.phase
+		mustScan = current != following || c.hasGivenUp
+		if isTick && c.clearance.tick() {
+			mustScan = true
+		}
 	})
+	defer g.tendScout(ctx, c)
 	if current == unread || (current == following && !isTick) {
 		return
 	}
 	due := c.due
-	c.due = g.knownEnds()
-	isCovered := func(ends offsets) bool { return current == following && len(g.gaps(c, ends)) == 0 }
+	c.due = g.endsIn(g.cfg.Progress(g.sub))
+	isCovered := func(ends offsets) bool { return !mustScan && len(g.gaps(c, ends)) == 0 }
 
 	joined := g.cfg.Joined() // it may describe a topic's predecessor, so it can only postpone a scan
 	maps.DeleteFunc(due, func(p client.Partition, end int64) bool { return joined.At(p.Topic, p.Partition) >= end })
@@ -85,10 +92,9 @@ func (g *group) markChecked(c *coverage, before offsets) {
 	})
 }
 
-// knownEnds returns the inputs' end offsets at the app's latest snapshot. It needs no request.
-func (g *group) knownEnds() offsets {
+// endsIn returns the inputs' end offsets in a snapshot.
+func (g *group) endsIn(progress plan.Progress) offsets {
 	ends := offsets{}
-	progress := g.cfg.Progress(g.sub)
 	rule := g.currentView().rule
 	for _, in := range g.inputs {
 		if in.index >= len(progress.Inputs) || rule.For(in.Name) == nil {
@@ -138,13 +144,17 @@ func (g *group) readCommitted(ctx context.Context) offsets {
 
 // scan checks all records that a join can look up. It leaves out open transactions. If it fails, the next tick repeats it.
 func (g *group) scan(ctx context.Context, c *coverage) {
+	g.dismissScout()
 	g.change(func() { c.beginScan(len(g.ownTopics) > 0) })
 	topics := g.currentView().rule.Group()
 	since := time.Now()
 	listing, cancel := context.WithTimeout(ctx, patience)
-	ends, err := g.cfg.Client.ListOffsets(listing, partitionsOf(topics.Inputs...), client.LatestOffset, true)
+	var ends, needed, gaps offsets
+	lookups, err := g.listLookups(listing) // first, so that ends includes their rows
+	if err == nil {
+		ends, err = g.cfg.Client.ListOffsets(listing, partitionsOf(topics.Inputs...), client.LatestOffset, true)
+	}
 	cancel()
-	var needed, gaps offsets
 	if err == nil {
 		g.change(c.proceed)
 		needed = g.lookedUp(ends)
@@ -154,7 +164,10 @@ func (g *group) scan(ctx context.Context, c *coverage) {
 	}
 	switch {
 	case err == nil:
-		g.change(func() { c.endScan(ends) })
+		g.change(func() {
+			c.endScan(ends)
+			c.clearance.endScan(lookups)
+		})
 		g.noteScan(ctx, topics, gaps, needed)
 		return
 	case errors.Is(err, errStopped):
@@ -194,6 +207,10 @@ func (g *group) noteScan(ctx context.Context, topics keys.Group, from, ends offs
 func (g *group) readGaps(ctx context.Context, c *coverage, gaps, ends offsets) error {
 	partitions := slices.SortedFunc(maps.Keys(gaps), client.Partition.Compare)
 	n := min(len(partitions), scanners, runtime.GOMAXPROCS(0))
+	explain := time.AfterFunc(time.Second, func() {
+		g.cfg.Monitor.Log.Info().Int("partitions", len(partitions)).Msg("a join waits until the keys in its backlog have been checked")
+	})
+	defer explain.Stop()
 	reads, ctx := errgroup.WithContext(ctx)
 	for first := range n {
 		share := offsets{}
@@ -206,12 +223,12 @@ func (g *group) readGaps(ctx context.Context, c *coverage, gaps, ends offsets) e
 	return reads.Wait()
 }
 
+// readShare checks some partitions up to their ends. It gives up if no records arrive for a while.
 func (g *group) readShare(ctx context.Context, c *coverage, fetcher client.FetcherConfig, gaps, ends offsets) error {
 	reading, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stalled := time.AfterFunc(patience, func() { cancel(errStalled) })
 	defer stalled.Stop()
-	logAt := time.Now().Add(time.Second)
 	err := g.cfg.Client.Read(reading, fetcher, client.ResetEarliest, maps.Clone(gaps), func(p client.Partition, records *client.Records) error {
 		if _, isGap := gaps[p]; !isGap {
 			return nil
@@ -226,10 +243,6 @@ func (g *group) readShare(ctx context.Context, c *coverage, fetcher client.Fetch
 		}
 		if len(gaps) == 0 {
 			return io.EOF
-		}
-		if time.Now().After(logAt) {
-			logAt = time.Now().Add(time.Minute)
-			g.cfg.Monitor.Log.Info().Stringer("partition", p).Msg("a join waits until the keys in its backlog have been checked")
 		}
 		return nil
 	})

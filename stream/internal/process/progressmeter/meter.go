@@ -27,12 +27,15 @@ import (
 type Meter struct {
 	// Fed returns a new map with the time up to which each source has committed its input. Set it before calling Run.
 	Fed func() map[string]int64
+	// AddChecked raises a report's [progress.Report.Joined] to the offsets that this process has checked. Set it before calling Run.
+	AddChecked func(joined plan.Offsets)
 	// UpstreamPatience is how long tasks wait for an upstream app that makes no progress. Change it before calling Run.
 	UpstreamPatience time.Duration
 
 	cfg        wiring.Base
 	progress   []atomic.Value // a *plan.Progress for each sub-topology
 	joined     atomic.Value   // the last report's plan.Offsets, see Joined
+	isOwn      atomic.Bool    // set if the last report was this process's own
 	signs      signs
 	announced  *announcements
 	ending     atomic.Int32 // number of EndInput calls whose resume hasn't been called yet
@@ -44,11 +47,12 @@ type Meter struct {
 // New returns a Meter. It does not ask the cluster yet.
 func New(cfg wiring.Base) *Meter {
 	return &Meter{
-		Fed:       func() map[string]int64 { return nil },
-		cfg:       cfg,
-		progress:  make([]atomic.Value, len(cfg.Topics.Plan().SubTopologies)),
-		signs:     signs{given: make(chan struct{}, 1)},
-		announced: newAnnouncements(),
+		Fed:        func() map[string]int64 { return nil },
+		AddChecked: func(plan.Offsets) {},
+		cfg:        cfg,
+		progress:   make([]atomic.Value, len(cfg.Topics.Plan().SubTopologies)),
+		signs:      signs{given: make(chan struct{}, 1)},
+		announced:  newAnnouncements(),
 
 		UpstreamPatience: progress.UpstreamPatience,
 	}
@@ -68,7 +72,10 @@ func (m *Meter) Progress(sub int) plan.Progress {
 	return plan.Progress{}
 }
 
-// Joined returns the latest [progress.Snapshot.Joined], or nil.
+// TakesSnapshots reports whether the latest progress comes from this process's own snapshot.
+func (m *Meter) TakesSnapshots() bool { return m.isOwn.Load() }
+
+// Joined returns the latest [progress.Report.Joined], or nil.
 func (m *Meter) Joined() plan.Offsets {
 	offsets, _ := m.joined.Load().(plan.Offsets)
 	return offsets

@@ -269,6 +269,7 @@ func (t *loop) receive(r *progress.Report) {
 func (t *loop) take(r *progress.Report) {
 	t.receiver.Take(r, func(sub int, p plan.Progress) { t.progress[sub].Store(&p) })
 	t.joined.Store(r.Joined)
+	t.isOwn.Store(r.From == t.identity)
 	if len(r.Progress) > 0 {
 		t.changed()
 	}
@@ -337,6 +338,7 @@ func (t *loop) measure(ctx context.Context, probe bool) *progress.Report {
 		return nil
 	}
 	r.Joined = s.Joined(t.cfg.Topics.Plan())
+	t.AddChecked(r.Joined)
 	r.Allowance = t.readTimeout.Allowance()
 	t.pace.Observe(s)
 	t.noticeAdded(s, layout)

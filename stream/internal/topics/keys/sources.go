@@ -50,3 +50,23 @@ func IsLookedUp(sub *plan.SubTopology, source plan.Source) bool {
 	}
 	return false
 }
+
+// LooksUp reports whether a source's records look up a table as a stream, so that a later row can't correct their results.
+func LooksUp(sub *plan.SubTopology, source plan.Source) bool {
+	tables := map[string]bool{}
+	reached := map[string]bool{source.Operator: true}
+	isTable := func(name string) bool { return tables[name] }
+	isReachedStream := func(name string) bool { return reached[name] && !tables[name] }
+	for _, o := range sub.Operators {
+		tables[o.Name] = o.Emits == prop.Rows || o.Emits == prop.MappedRows
+		if !slices.ContainsFunc(o.Inputs, isReachedStream) {
+			continue
+		}
+		seeksRows := o.Joins || o.Lookups > 0
+		if seeksRows && o.NeedsKey() && slices.ContainsFunc(o.Inputs, isTable) {
+			return true
+		}
+		reached[o.Name] = o.Role != prop.Repartition
+	}
+	return false
+}
