@@ -88,6 +88,30 @@ func TestJoinOfOtherPartitionersDoesNotBegin(t *testing.T) {
 	c.start(ordersOf(t, topics["sarama"], topics["kafka"], out, topology.PartitionedBy(topology.SaramaHash)), nil).reach(stream.Running)
 }
 
+// The unknown partitioner might be either of the others, but not the hash by which those get repartitioned.
+func TestRefusalNamesEveryTopicToRepartition(t *testing.T) {
+	slow.Extra(t)
+	s := newStrayShop(t)
+	names := s.topic("names", 4)
+	s.place(s.cities, byCRC, "Oslo", 0, 200)
+	s.place(names, byAdler, "Ann", 0, 200)
+	saramaOrders(t, s.addr, s.orders, sarama.NewHashPartitioner, 200)
+	program := func(options ...topology.SourceOption) *topology.Plan {
+		top := topology.New()
+		from := func(topic string) texts { return top.From(textTopic(topic), options...) }
+		from(s.orders).JoinTable(from(s.cities).ToTable("cities"), concatenate).JoinTable(from(names).ToTable("names"), concatenate).To(textTopic(s.parcels))
+		return build(t, top)
+	}
+	refusal := s.refusal(program(), "PartitionedBy")
+	for _, topic := range []string{s.cities, s.orders, names} {
+		if !strings.Contains(refusal, "the producers of topic "+topic) {
+			t.Errorf("the refusal doesn't name %s: %s", topic, refusal)
+		}
+	}
+	s.awaitProcessed(s.start(program(topology.PartitionedBy(topology.OtherHash)), nil))
+	s.expect(parcelsOf("orderOsloAnn", 0, 200))
+}
+
 // The target of a foreign key is often too small to tell which partitioner has written it.
 func TestSmallTableOfAnotherPartitioner(t *testing.T) {
 	slow.Extra(t)

@@ -226,6 +226,44 @@ func TestJoinStopsAtOrdersOfAnotherPartitioner(t *testing.T) {
 	}
 }
 
+// Both of a join's inputs get a producer with another partitioner, and so does an aggregation's.
+func TestAdviceNamesEveryTopicWithStrays(t *testing.T) {
+	slow.Extra(t)
+	s := newStrayShop(t)
+	returns := s.topic("returns", 4)
+	program := func(declared ...string) *topology.Plan {
+		top := topology.New()
+		from := func(topic string) texts {
+			if slices.Contains(declared, topic) {
+				return top.From(textTopic(topic), topology.PartitionedBy(topology.OtherHash))
+			}
+			return top.From(textTopic(topic))
+		}
+		cityOf := from(s.cities).ToTable("city-of-customer")
+		from(s.orders).JoinTable(cityOf, func(order, city string) string { return order + " to " + city }).To(textTopic(s.parcels))
+		from(returns).GroupByKey().Reduce("returned", concatenate).To(textTopic(s.parcels))
+		return build(t, top)
+	}
+	s.place(s.cities, byMurmur2, "Oslo", 0, 40)
+	s.place(returns, byMurmur2, "a", 0, 10)
+	app := s.start(program(), nil)
+	s.awaitProcessed(app)
+	app.stopped()
+	s.place(s.cities, byCRC, "Rome", 40, 80)
+	s.place(s.orders, byCRC, "tea", 0, 80)
+	s.place(returns, astray, "b", 0, 10)
+
+	app = s.start(program(), nil)
+	advice := app.awaitStray(returns)
+	topics := topicsToDeclare(t, advice)
+	if !slices.Equal(topics, []string{s.cities, s.orders, returns}) || !strings.Contains(advice, "without a loss") {
+		t.Fatalf("the advice is %s", advice)
+	}
+	app.stopped()
+	s.awaitProcessed(s.start(program(topics...), nil))
+	s.expect(parcelsOf("tea to Oslo", 0, 40), parcelsOf("tea to Rome", 40, 80), parcelsOf("a", 0, 10), parcelsOf("ab", 0, 10))
+}
+
 // The tasks that would miss the row never read it. It lies in a backlog, behind a row that waits for its turn.
 func TestJoinStopsAtARowInAnotherTask(t *testing.T) {
 	slow.Extra(t)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -35,13 +36,16 @@ func (c *Checker) misplacedKeys(ctx context.Context, commits deploy.Commits, com
 	if c.Follower != nil { // the app has checked its rebuild's inputs
 		return nil
 	}
-	if found := c.misplacedKeysOf(ctx, c.Topics.Plan(), commits, nil); found != nil {
-		return found
+	found := slices.Concat(c.misplacedKeysOf(ctx, c.Topics.Plan(), commits, nil), c.mismatchedNewJoins(ctx, compared.Running))
+	if rebuild != nil {
+		found = append(found, c.misplacedKeysOf(ctx, c.Topics.Plan().ForRebuild(rebuild.Scope()), nil, rebuild.Retraced)...)
 	}
-	if found := c.mismatchedNewJoins(ctx, compared.Running); found != nil || rebuild == nil {
-		return found
-	}
-	return c.misplacedKeysOf(ctx, c.Topics.Plan().ForRebuild(rebuild.Scope()), nil, rebuild.Retraced)
+	isNamed := map[string]bool{}
+	return slices.DeleteFunc(found, func(d deploy.Difference) bool {
+		isRepeated := isNamed[d.Operator]
+		isNamed[d.Operator] = true
+		return isRepeated
+	})
 }
 
 // mismatchedNewJoins checks the topics that a deploy brings together, although the app has read them before. Each of them is
@@ -158,22 +162,36 @@ func resizedInput(s plan.Source) deploy.Difference {
 // partitionerNames maps each partitioner to its constant's name in package topology, for error messages.
 var partitionerNames = map[record.Partitioner]string{record.SaramaHash: "SaramaHash", record.LibrdkafkaHash: "LibrdkafkaHash", record.OtherHash: "OtherHash"}
 
-// otherPartitioners returns a difference for each source that uses a non-default partitioner and disagrees with
-// another topic in its co-partitioned group. Topics that all use the same partitioner are fine, whichever it is.
-// partitioners maps topics to their partitioners, where known.
+// otherPartitioners returns a difference for each source that needs a repartition. Topics that all use the same partitioner are
+// fine, whichever it is. But if any two disagree, one of them will be repartitioned by Kafka's hash, so all have to follow that.
+// partitioners maps a co-partitioned group's topics to their partitioners, where known.
 func (c *Checker) otherPartitioners(group []plan.Source, partitioners map[string]record.Partitioner) (found []deploy.Difference) {
+	disagrees := func(a, b record.Partitioner) bool {
+		mayBeSame := a != record.KafkaHash && b != record.KafkaHash && slices.Contains([]record.Partitioner{a, b}, record.OtherHash)
+		return a != b && !mayBeSame
+	}
+	// rivalOf returns a topic that is known to disagree with a partitioner, or "".
+	rivalOf := func(by record.Partitioner) string {
+		for _, s := range group {
+			if its, known := partitioners[s.FullName(c.App)]; known && disagrees(by, its) {
+				return s.FullName(c.App)
+			}
+		}
+		return ""
+	}
+	if !slices.ContainsFunc(slices.Collect(maps.Values(partitioners)), func(by record.Partitioner) bool { return rivalOf(by) != "" }) {
+		return nil
+	}
 	for _, s := range group {
 		by, known := partitioners[s.Name]
-		at := slices.IndexFunc(group, func(other plan.Source) bool {
-			its, known := partitioners[other.FullName(c.App)]
-			knownToDiffer := its != by && its != record.OtherHash && by != record.OtherHash
-			return known && (its == record.KafkaHash || knownToDiffer)
-		})
-		if s.Internal || !known || by == record.KafkaHash || at < 0 {
+		if s.Internal || !known || by == record.KafkaHash {
 			continue
 		}
-		what := fmt.Sprintf("the producers of topic %s use another partitioner than those of topic %s, so most records with the same key would not meet",
-			s.Name, group[at].FullName(c.App))
+		other := "a repartition"
+		if rival := rivalOf(by); rival != "" {
+			other = "those of topic " + rival
+		}
+		what := fmt.Sprintf("the producers of topic %s use another partitioner than %s, so most records with the same key would not meet", s.Name, other)
 		edit := deploy.Manual("add topology.PartitionedBy(topology.%s) to this From", partitionerNames[by])
 		found = append(found, deploy.Refusal(s.Operator, what, edit.To(keysMeet, deploy.KeepsData)))
 	}

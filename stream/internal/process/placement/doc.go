@@ -6,7 +6,8 @@
 // Each source's feed passes its chunks through a [Reader], which judges every record before the task sees the chunk. If a
 // record is a stray, the reader keeps the chunk, and the [Guard] holds all of the sub-topology's tasks in this process.
 // No operator has seen the record, so error policies don't apply. The tasks continue when `leat app skip` covers the
-// record. Otherwise a deploy has to add a repartition, after which the topic needs no check.
+// record. Otherwise a deploy has to add a repartition, after which the topic needs no check. A [survey] finds the
+// other topics that this deploy should cover.
 //
 // Two verdicts need a search of the topic first. A stray may be a heartbeat without a header, which has copies in all
 // partitions. And in a group with one input, a key that defies the hash is a stray only if it is also where the hash puts it.

@@ -30,6 +30,7 @@ type input struct {
 // group checks co-partitioned sources. Readers call it from the workers' goroutines, and never wait for the cluster. The group's
 // own goroutine makes the requests.
 type group struct {
+	guard  *Guard
 	cfg    *Config
 	notes  *notebook
 	sub    int
@@ -42,8 +43,9 @@ type group struct {
 	lookups []lookup
 	// snapshots is the last observed [plan.Progress.Snapshots]. It belongs to the caller of [Guard.Observe].
 	snapshots int64
-	// scout is nil unless one has been started. It belongs to the group's goroutine.
-	scout *scout
+	// scout and survey are nil until they are needed. They belong to the group's goroutine.
+	scout  *scout
+	survey *survey
 
 	// preparing lets one task at a time run prepare.
 	preparing *semaphore.Weighted
@@ -63,9 +65,10 @@ type group struct {
 	coverage *coverage
 }
 
-func newGroup(cfg *Config, notes *notebook, sub *plan.SubTopology, sources []plan.Source) *group {
+func newGroup(guard *Guard, notes *notebook, sub *plan.SubTopology, sources []plan.Source) *group {
+	cfg := &guard.cfg
 	g := &group{
-		cfg: cfg, notes: notes, sub: sub.ID, preparing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1),
+		guard: guard, cfg: cfg, notes: notes, sub: sub.ID, preparing: semaphore.NewWeighted(1), wake: make(chan struct{}, 1),
 		asked: map[string][]unknownKey{}, strays: map[client.Partition]*stop{}, coverage: newCoverage(),
 	}
 	for _, s := range sources {
@@ -115,11 +118,8 @@ func (g *group) change(f func()) {
 	}
 }
 
-// open counts a reader, and reports whether the topic is one of the group's inputs and has several partitions.
+// open counts a reader, and reports whether its input has several partitions.
 func (g *group) open(topic string) (_ keys.Input, isChecked bool) {
-	if g.inputNamed(topic) == nil {
-		return keys.Input{}, false
-	}
 	rule := g.currentView().rule.For(topic)
 	if rule == nil {
 		return keys.Input{}, false

@@ -32,6 +32,9 @@ type Guard struct {
 	cfg Config
 	// groups is indexed by sub-topology. A rebuild has none. Its input has been checked by its app, or else only sampled by the deploy.
 	groups [][]*group
+	// all lists the same groups, and byTopic has each checked input's group.
+	all     []*group
+	byTopic map[string]*group
 	// skipped is empty unless the process is a rebuild.
 	skipped plantopic.SkippedStrays
 }
@@ -39,7 +42,7 @@ type Guard struct {
 // New returns a Guard for the plan of cfg.Topics.
 func New(ctx context.Context, cfg Config) (_ *Guard, err error) {
 	p := cfg.Topics.Plan()
-	g := &Guard{cfg: cfg, groups: make([][]*group, len(p.SubTopologies))}
+	g := &Guard{cfg: cfg, groups: make([][]*group, len(p.SubTopologies)), byTopic: map[string]*group{}}
 	if cfg.Follower != nil {
 		g.skipped, err = plantopic.ReadSkippedStrays(ctx, cfg.Client, plan.ServingApp(cfg.App))
 		return g, err
@@ -47,8 +50,13 @@ func New(ctx context.Context, cfg Config) (_ *Guard, err error) {
 	notes := newNotebook(&g.cfg)
 	for i := range p.SubTopologies {
 		for _, sources := range keys.SourceGroups(&p.SubTopologies[i]) {
-			if checked := newGroup(&g.cfg, notes, &p.SubTopologies[i], sources); len(checked.inputs) > 0 {
+			checked := newGroup(g, notes, &p.SubTopologies[i], sources)
+			for _, in := range checked.inputs {
+				g.byTopic[in.Name] = checked
+			}
+			if len(checked.inputs) > 0 {
 				g.groups[i] = append(g.groups[i], checked)
+				g.all = append(g.all, checked)
 			}
 		}
 	}
@@ -58,7 +66,7 @@ func New(ctx context.Context, cfg Config) (_ *Guard, err error) {
 // Start starts the Guard's goroutines. They must run for as long as the workers do.
 func (g *Guard) Start() (stop func()) {
 	var loops []func(context.Context)
-	for _, checked := range slices.Concat(g.groups...) {
+	for _, checked := range g.all {
 		loops = append(loops, checked.run)
 	}
 	return background.Go(context.Background(), loops...)
@@ -81,14 +89,14 @@ func (g *Guard) IsHeld(sub int) bool {
 
 // Observe must be called after each snapshot, from one goroutine.
 func (g *Guard) Observe() {
-	for _, checked := range slices.Concat(g.groups...) {
+	for _, checked := range g.all {
 		checked.observe()
 	}
 }
 
 // AddChecked raises the offsets for [Config.Joined] to those that this process has checked.
 func (g *Guard) AddChecked(joined plan.Offsets) {
-	for _, checked := range slices.Concat(g.groups...) {
+	for _, checked := range g.all {
 		checked.addChecked(joined)
 	}
 }
@@ -96,7 +104,7 @@ func (g *Guard) AddChecked(joined plan.Offsets) {
 // Err describes the strays at which the process has stopped, or returns nil.
 func (g *Guard) Err() error {
 	var found []error
-	for _, checked := range slices.Concat(g.groups...) {
+	for _, checked := range g.all {
 		found = append(found, checked.err())
 	}
 	return errors.Join(found...)
@@ -105,11 +113,13 @@ func (g *Guard) Err() error {
 // Open returns the reader for a source's partition. The caller must close it.
 func (g *Guard) Open(p client.Partition) *Reader {
 	r := &Reader{guard: g, partition: p}
-	for _, checked := range slices.Concat(g.groups...) {
+	if checked := g.byTopic[p.Topic]; checked != nil {
 		if input, isChecked := checked.open(p.Topic); isChecked {
 			r.group = checked
 			r.input = input
 		}
+	}
+	for _, checked := range g.all {
 		if checked.looksUp(p.Topic) && len(checked.currentView().rule.Group().Inputs) > 0 {
 			r.lookups = checked
 		}

@@ -69,7 +69,7 @@ func (g *group) keepUp(ctx context.Context, isTick bool) {
 	if isCovered(due) {
 		return
 	}
-	committed := g.readCommitted(ctx)
+	committed := g.readCommitted(ctx, g.currentView().rule.Group().Inputs...)
 	g.markChecked(c, committed)
 	if isCovered(due) {
 		return
@@ -123,10 +123,10 @@ func (g *group) gaps(c *coverage, ends offsets) offsets {
 }
 
 // readCommitted returns the app's committed offsets, or those at which it begins.
-func (g *group) readCommitted(ctx context.Context) offsets {
+func (g *group) readCommitted(ctx context.Context, inputs ...keys.Input) offsets {
 	asking, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	partitions := partitionsOf(g.currentView().rule.Group().Inputs...)
+	partitions := partitionsOf(inputs...)
 	fetched, err := g.cfg.Client.CommittedSoFar(asking, g.cfg.App, partitions)
 	if err != nil {
 		g.warn(ctx, err, "the app's offsets are unavailable, so the check of the keys' partitions may read some records again")

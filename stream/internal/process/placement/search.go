@@ -36,7 +36,7 @@ func (g *group) sight(ctx context.Context, rule *keys.InputRule, unknown []unkno
 	if len(suspects) == 0 {
 		return sightings
 	}
-	committed := g.readCommitted(ctx)
+	committed := g.readCommitted(ctx, rule.Input)
 	searching, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var atHome []keys.Sighting

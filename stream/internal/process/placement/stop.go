@@ -3,10 +3,8 @@ package placement
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -30,20 +28,29 @@ type stop struct {
 	// key is the record's [keys.Sighting.Key].
 	key       uint64
 	timestamp int64
-	err       error
-	note      keys.Note
+	// rule is the one that has refused the record.
+	rule *keys.Rule
 
-	isAnnounced atomic.Bool
+	// advice is nil until the stop has been announced.
+	advice atomic.Pointer[error]
 	// The group's goroutine looks for copies of the record again at searchAt, after a pause that doubles each time.
 	searchAt time.Time
 	pause    time.Duration
 }
 
+func (s *stop) isAnnounced() bool { return s.advice.Load() != nil }
+
+// err describes an announced stop.
+func (s *stop) err() error { return *s.advice.Load() }
+
+func (s *stop) note() keys.Note {
+	position := &keys.Stray{Group: s.rule.Group(), Partition: s.partition.Partition, Offset: s.offset}
+	return keys.Note{Input: s.rule.For(s.partition.Topic).Input, Stray: position}
+}
+
 // stopAt holds the group's tasks until a stray is skipped, or turns out to be a heartbeat. v is the view that has found it.
 func (g *group) stopAt(v *view, p client.Partition, r *plan.Record) {
-	s := &stop{stray: stray{p, r.Offset}, key: keys.IDOf(r.Key), timestamp: r.Timestamp}
-	s.err = g.explain(v.rule, s.stray)
-	s.note = keys.Note{Input: v.rule.For(p.Topic).Input, Stray: &keys.Stray{Group: v.rule.Group(), Partition: p.Partition, Offset: r.Offset}}
+	s := &stop{stray: stray{p, r.Offset}, key: keys.IDOf(r.Key), timestamp: r.Timestamp, rule: v.rule}
 	g.change(func() {
 		isCurrent := g.currentView().rule.Group().Equal(v.rule.Group())
 		if known := g.strays[p]; isCurrent && (known == nil || s.offset < known.offset) {
@@ -51,32 +58,6 @@ func (g *group) stopAt(v *view, p client.Partition, r *plan.Record) {
 			wake.Up(g.wake)
 		}
 	})
-}
-
-// explain says what is wrong with a stray, and what to do.
-func (g *group) explain(rule *keys.Rule, s stray) error {
-	in := rule.For(s.partition.Topic)
-	why := "contradicts the partitions of earlier keys"
-	if hash := rule.Hash(); hash != "" && !in.AllowsExceptions() {
-		why = fmt.Sprintf("isn't where the hash %s puts it among %d partitions", hash, in.Partitions)
-	}
-	harm := "split the key's state between two tasks"
-	if g.isJoin {
-		harm = "make a join miss matches"
-	}
-	topics := in.ToRepartition()
-	froms := "the From of topic " + topics[0]
-	if len(topics) > 1 {
-		froms = "each From of the topics " + strings.Join(topics, " and ")
-	}
-	outcome := "continue without a loss"
-	if !in.UsesMurmur2() {
-		outcome = "rebuild the affected stores and continue (preview that with --plan)"
-	}
-	skip := fmt.Sprintf("leat app skip %s %s %d %d-%[4]d", g.cfg.App, in.Topic, s.partition.Partition, s.offset)
-	return fmt.Errorf("the app has stopped before the record at %s@%d, whose key %s, which would %s: "+
-		"add topology.PartitionedBy(topology.OtherHash) to %s, and the app will %s; or give up this record with `%s`",
-		s.partition, s.offset, why, harm, froms, outcome, skip)
 }
 
 // stops returns the current stops, by partition.
@@ -93,13 +74,13 @@ func (g *group) isStopped() bool { return len(g.stops()) > 0 }
 
 // announcedStops leaves out the stops that may yet turn out to be heartbeats.
 func (g *group) announcedStops() []*stop {
-	return slices.DeleteFunc(g.stops(), func(s *stop) bool { return !s.isAnnounced.Load() })
+	return slices.DeleteFunc(g.stops(), func(s *stop) bool { return !s.isAnnounced() })
 }
 
 // err describes the first announced stop, or returns nil.
 func (g *group) err() error {
 	if stops := g.announcedStops(); len(stops) > 0 {
-		return stops[0].err
+		return stops[0].err()
 	}
 	return nil
 }
@@ -108,6 +89,7 @@ func (g *group) err() error {
 func (g *group) examineStops(ctx context.Context) {
 	looking, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	var confirmed []*stop
 	for _, s := range g.stops() {
 		rule := g.currentView().rule.For(s.partition.Topic)
 		if rule == nil || rule.IsHeartbeat(s.key) || time.Now().Before(s.searchAt) {
@@ -116,10 +98,13 @@ func (g *group) examineStops(ctx context.Context) {
 		if rule.TakesHeartbeats() && g.isCopied(looking, rule.Input, s) {
 			g.refresh(ctx, keys.Note{Input: rule.Input, Heartbeats: []uint64{s.key}})
 		} else if s.pause > 0 {
-			g.announce(ctx, s)
+			confirmed = append(confirmed, s)
 		}
 		s.pause = min(max(2*s.pause, copyDelay), copyRetry)
 		s.searchAt = time.Now().Add(s.pause)
+	}
+	if len(confirmed) > 0 {
+		g.announce(ctx, confirmed)
 	}
 	g.endStops(func(s *stop) bool {
 		rule := g.currentView().rule.For(s.partition.Topic)
@@ -127,18 +112,28 @@ func (g *group) examineStops(ctx context.Context) {
 	})
 }
 
-// announce tells the other processes and the user about a stop, once.
-func (g *group) announce(ctx context.Context, s *stop) {
-	if s.isAnnounced.Load() {
-		return
+// announce tells the other processes and the user about stops. For those that it has announced before, it updates the advice.
+func (g *group) announce(ctx context.Context, stops []*stop) {
+	if g.survey == nil {
+		g.survey = newSurvey()
 	}
-	if !slices.Contains(g.currentView().announced, s.stray) {
-		g.refresh(ctx, s.note)
+	for _, s := range stops {
+		g.survey.add(s.rule, s.partition.Topic)
+		if !s.isAnnounced() && !slices.Contains(g.currentView().announced, s.stray) {
+			g.refresh(ctx, s.note())
+		}
 	}
-	s.isAnnounced.Store(true)
-	g.report()
-	g.cfg.Monitor.Log.Error().Err(s.err).Stringer("partition", s.partition).Msg("a key is in the wrong partition, so its readers have stopped")
-	g.cfg.Monitor.Report(s.err)
+	err := g.survey.advance(ctx, g.guard, g.currentView())
+	g.warn(ctx, err, "some unread input can't be read, so the advice on misplaced keys may not name every topic yet")
+	for _, s := range stops {
+		advice := g.explain(s, g.survey.toRepartition())
+		previous := s.advice.Swap(&advice)
+		if previous == nil || (*previous).Error() != advice.Error() {
+			g.report()
+			g.cfg.Monitor.Log.Error().Err(advice).Stringer("partition", s.partition).Msg("a key is in the wrong partition, so its readers have stopped")
+			g.cfg.Monitor.Report(advice)
+		}
+	}
 }
 
 // endStops ends some of the stops.
@@ -148,6 +143,9 @@ func (g *group) endStops(isOver func(*stop) bool) {
 		before := len(g.strays)
 		maps.DeleteFunc(g.strays, func(_ client.Partition, s *stop) bool { return isOver(s) })
 		hasEnded = len(g.strays) < before
+		if hasEnded || before == 0 { // a skip or a new topic may have made the findings obsolete
+			g.survey = nil
+		}
 		if hasEnded { // more strays may follow
 			g.coverage.restart()
 		}
@@ -162,7 +160,7 @@ func (g *group) report() {
 	var problems []status.Problem
 	for _, s := range g.announcedStops() {
 		if len(problems) == 0 || problems[len(problems)-1].Subject != s.partition.Topic {
-			problems = append(problems, status.Problem{Kind: status.MisplacedKeys, Subject: s.partition.Topic, Detail: s.err.Error()})
+			problems = append(problems, status.Problem{Kind: status.MisplacedKeys, Subject: s.partition.Topic, Detail: s.err().Error()})
 		}
 	}
 	g.cfg.Monitor.SetProblems("keys of "+g.inputs[0].Name, problems...)
@@ -171,10 +169,10 @@ func (g *group) report() {
 // reviewStops ends the stops whose strays may be skipped, or that another version of the app has processed.
 func (g *group) reviewStops(ctx context.Context) {
 	g.refresh(ctx)
-	committed := g.readCommitted(ctx)
+	committed := g.readCommitted(ctx, g.currentView().rule.Group().Inputs...)
 	skips := g.currentView().skips
 	g.endStops(func(s *stop) bool {
-		isSkipped := s.isAnnounced.Load() && skips.Covers(s.partition, s.offset) // rebuilds skip only what has been announced
+		isSkipped := s.isAnnounced() && skips.Covers(s.partition, s.offset) // rebuilds skip only what has been announced
 		return isSkipped || s.offset < committed[s.partition]
 	})
 }

@@ -14,7 +14,9 @@ const keysAtOnce = 64
 
 // view is what a group knew when it last read the plan topic. It is immutable.
 type view struct {
-	rule  *keys.Rule
+	rule *keys.Rule
+	// notes are those of all groups.
+	notes []keys.Note
 	skips plantopic.Skips
 	// announced lists the strays that have been reported in the plan topic.
 	announced []stray
@@ -29,7 +31,7 @@ type stray struct {
 }
 
 func newView(group keys.Group, notes []keys.Note, skips plantopic.Skips) *view {
-	v := &view{rule: keys.NewRule(group, notes), skips: skips, checked: offsets{}}
+	v := &view{rule: keys.NewRule(group, notes), notes: notes, skips: skips, checked: offsets{}}
 	for _, note := range notes {
 		if note.Stray != nil && note.Stray.Group.Equal(group) {
 			v.announced = append(v.announced, stray{client.Partition{Topic: note.Topic, Partition: note.Stray.Partition}, note.Stray.Offset})
