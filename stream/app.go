@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/manifest"
 	"github.com/leatlog/leat/stream/internal/process/guest"
 	"github.com/leatlog/leat/stream/internal/process/member"
+	"github.com/leatlog/leat/stream/internal/process/placement"
 	"github.com/leatlog/leat/stream/internal/process/runner"
 	"github.com/leatlog/leat/stream/internal/query"
 	"github.com/leatlog/leat/stream/internal/sse"
@@ -44,6 +45,8 @@ type App struct {
 	shutdowns sse.Shutdowns
 	// follower is set only in the temporary App that rebuilds another App's stores. It tracks that other App's progress.
 	follower *rebuild.Follower
+	// deploy is set along with follower.
+	deploy *placement.Deploy
 	// preload is set together with follower. It runs the other App's new sources.
 	preload *sources.Preload
 	// rebuildStanding is the rebuild's progress as of the follower's last successful poll, or nil.

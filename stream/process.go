@@ -334,7 +334,8 @@ func (a *App) createParts(ctx context.Context, p *process) (err error) {
 	// Never read records from aborted transactions.
 	committed := client.FetcherConfig{TotalBytes: p.budget.FetchCopies(), ReadCommitted: true}
 	p.placement, err = placement.New(ctx, placement.Config{
-		Base: p.Base, Progress: p.meter.Progress, Joined: p.meter.Joined, TakesSnapshots: p.meter.TakesSnapshots, Hurry: p.meter.Hurry, Wake: p.wakeWorkers,
+		Base: p.Base, Deploy: a.deploy, Wake: p.wakeWorkers,
+		Progress: p.meter.Progress, Joined: p.meter.Joined, TakesSnapshots: p.meter.TakesSnapshots, Hurry: p.meter.Hurry,
 	})
 	if err != nil {
 		return err

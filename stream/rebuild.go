@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/stream/internal/lifecycle/rebuild"
 	"github.com/leatlog/leat/stream/internal/process/budget"
 	"github.com/leatlog/leat/stream/internal/process/member"
+	"github.com/leatlog/leat/stream/internal/process/placement"
 	"github.com/leatlog/leat/stream/internal/process/runner"
 	"github.com/leatlog/leat/stream/internal/query"
 )
@@ -62,6 +63,7 @@ func (a *App) prepareRebuild(ctx context.Context, p *process) error {
 		return err
 	}
 	app.follower = follower
+	app.deploy = &placement.Deploy{Program: p.Topics, Serving: serving}
 	if a.failpoint != nil {
 		app.failpoint = func(step string) { a.failpoint(step + " in the rebuild") }
 	}

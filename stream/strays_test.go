@@ -383,6 +383,48 @@ func TestOperatorSkipsAStray(t *testing.T) {
 	}())
 }
 
+// A deploy makes a table of a topic that the app has only copied, and one row is too far back for the sample.
+// Either remedy completes the deploy.
+func TestRebuildChecksEveryKey(t *testing.T) {
+	slow.Extra(t)
+	for _, remedy := range []string{"edit", "skip"} {
+		t.Run(remedy, func(t *testing.T) {
+			s := newStrayShop(t)
+			s.place(s.cities, byMurmur2, "Oslo", 1, 1000)
+			s.place(s.cities, astray, "Rome", 0, 1)
+			old := s.start(planOf(t, func(from func(string) texts) {
+				from(s.orders).To(textTopic(s.parcels))
+				from(s.cities).To(textTopic(s.topic("copies", 1)))
+			}), nil)
+			s.place(s.orders, byMurmur2, "plain", 0, 2)
+			s.awaitProcessed(old)
+
+			deploy := s.start(s.program(), nil)
+			await.True(t, "the deploy fails", func() bool { return len(deploy.done) > 0 })
+			err := deploy.wait()
+			if err == nil || !strings.Contains(err.Error(), "the rebuild has stopped before the record at "+s.cities) {
+				t.Fatalf("the deploy ends with %v", err)
+			}
+			s.place(s.orders, byMurmur2, "plain", 2, 3)
+			s.awaitProcessed(old)
+			old.stopped()
+
+			next := s.program(topicsToDeclare(t, err.Error())...)
+			city := "Rome"
+			if remedy == "skip" {
+				s.skipAsAdvised(err.Error())
+				next = s.program()
+				city = ""
+			}
+			app := s.start(next, nil)
+			s.awaitProcessed(app)
+			s.place(s.orders, byMurmur2, "tea", 0, 2)
+			s.awaitProcessed(app)
+			s.expect(parcelsOf("plain", 0, 3), parcelsOf("tea to "+city, 0, 1), parcelsOf("tea to Oslo", 1, 2))
+		})
+	}
+}
+
 // Nobody knows this partitioner, and heartbeats go to every partition.
 func TestJoinOfASharedPartitioner(t *testing.T) {
 	slow.Extra(t)

@@ -23,7 +23,7 @@ import (
 // reads an input, it samples the keys, and refuses to start if they are misplaced. At that point, adding a
 // Repartition is enough to fix it.
 //
-// The sample only saves the user a deploy that would stop at once, and covers the input of rebuilds. A running app checks
+// The sample only saves the user a deploy that would stop at once. A running app and a rebuild check
 // every record, see package placement.
 
 // sampleTimeout limits how long the check of the keys can delay a start.

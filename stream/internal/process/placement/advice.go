@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/topics/keys"
 )
 
@@ -35,8 +36,12 @@ func (g *group) explain(s *stop, edits []keys.Input) error {
 		outcome = "rebuild the affected stores and continue (preview that with --plan)"
 	}
 
-	skip := fmt.Sprintf("leat app skip %s %s %d %d-%[4]d", g.cfg.App, in.Topic, s.partition.Partition, s.offset)
-	return fmt.Errorf("the app has stopped before the record at %s@%d, whose key %s, which would %s: "+
+	reader := "app"
+	if g.cfg.Deploy != nil {
+		reader = "rebuild"
+	}
+	skip := fmt.Sprintf("leat app skip %s %s %d %d-%[4]d", plan.ServingApp(g.cfg.App), in.Topic, s.partition.Partition, s.offset)
+	return fmt.Errorf("the %s has stopped before the record at %s@%d, whose key %s, which would %s: "+
 		"add topology.PartitionedBy(topology.OtherHash) to %s, and the app will %s; or give up this record with `%s`",
-		s.partition, s.offset, why, harm, froms, outcome, skip)
+		reader, s.partition, s.offset, why, harm, froms, outcome, skip)
 }

@@ -78,17 +78,21 @@ func newGroup(guard *Guard, notes *notebook, sub *plan.SubTopology, sources []pl
 		if s.Ordered && keys.LooksUp(sub, s) {
 			g.lookups = append(g.lookups, lookup{topic: s.FullName(cfg.App), index: index})
 		}
-		if s.Internal || s.ReadsEvents() || cfg.Topics.Plan().FeedOf(s.Name) != nil {
+		if s.Internal || s.ReadsEvents() || cfg.program().Plan().FeedOf(s.Name) != nil {
 			g.ownTopics = append(g.ownTopics, s.FullName(cfg.App))
 			continue
 		}
 		g.inputs = append(g.inputs, input{Source: s, index: index, isLookedUp: isLookedUp})
 	}
-	if !slices.ContainsFunc(g.inputs, func(in input) bool { return g.isTable(in.Name) }) {
+	hasTable := slices.ContainsFunc(g.inputs, func(in input) bool { return g.isTable(in.Name) })
+	if !hasTable || !g.needsCoverage() {
 		g.lookups = nil
 	}
 	return g
 }
+
+// needsCoverage reports whether tasks can publish a wrong result because of a stray in another task.
+func (g *group) needsCoverage() bool { return g.isJoin && g.cfg.Deploy == nil }
 
 func (g *group) currentView() *view {
 	v, _ := g.view.Load().(*view)
@@ -126,7 +130,7 @@ func (g *group) open(topic string) (_ keys.Input, isChecked bool) {
 	}
 	g.change(func() {
 		g.readers++
-		if g.isJoin {
+		if g.needsCoverage() {
 			g.coverage.begin()
 		}
 	})
@@ -138,7 +142,7 @@ func (g *group) close() { g.change(func() { g.readers-- }) }
 
 // fetched notes that a task has received a partition's records before an offset.
 func (g *group) fetched(in keys.Input, p client.Partition, next int64) {
-	if !g.isJoin {
+	if !g.needsCoverage() {
 		return
 	}
 	g.change(func() {
@@ -162,7 +166,7 @@ func (g *group) run(ctx context.Context) {
 	for {
 		isTick := false
 		var nextTick <-chan time.Time
-		if g.isJoin || g.isStopped() {
+		if g.needsCoverage() || g.isStopped() {
 			nextTick = ticks.C
 		}
 		select {
@@ -180,7 +184,7 @@ func (g *group) run(ctx context.Context) {
 		if isTick && g.err() != nil {
 			g.reviewStops(ctx)
 		}
-		if g.isJoin && !g.isStopped() {
+		if g.needsCoverage() && !g.isStopped() {
 			g.keepUp(ctx, isTick)
 		} else {
 			g.dismissScout()

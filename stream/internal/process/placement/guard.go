@@ -16,6 +16,8 @@ import (
 // Config configures a [Guard].
 type Config struct {
 	wiring.Base
+	// Deploy is nil unless the app is a rebuild.
+	Deploy *Deploy
 	// Progress returns a sub-topology's latest progress, which has the inputs' end offsets.
 	Progress func(sub int) plan.Progress
 	// Joined returns how far the app's tasks have read the inputs of its joins, as of the latest snapshot. The result can be nil.
@@ -30,7 +32,7 @@ type Config struct {
 // Guard checks the keys of a process's inputs. It is safe for concurrent use.
 type Guard struct {
 	cfg Config
-	// groups is indexed by sub-topology. A rebuild has none. Its input has been checked by its app, or else only sampled by the deploy.
+	// groups is indexed by sub-topology.
 	groups [][]*group
 	// all lists the same groups, and byTopic has each checked input's group.
 	all     []*group
@@ -43,24 +45,45 @@ type Guard struct {
 func New(ctx context.Context, cfg Config) (_ *Guard, err error) {
 	p := cfg.Topics.Plan()
 	g := &Guard{cfg: cfg, groups: make([][]*group, len(p.SubTopologies)), byTopic: map[string]*group{}}
-	if cfg.Follower != nil {
+	if cfg.Deploy != nil {
 		g.skipped, err = plantopic.ReadSkippedStrays(ctx, cfg.Client, plan.ServingApp(cfg.App))
-		return g, err
+		if err != nil {
+			return nil, err
+		}
 	}
-	notes := newNotebook(&g.cfg)
+	groupOf := g.newGroups()
 	for i := range p.SubTopologies {
-		for _, sources := range keys.SourceGroups(&p.SubTopologies[i]) {
-			checked := newGroup(g, notes, &p.SubTopologies[i], sources)
-			for _, in := range checked.inputs {
-				g.byTopic[in.Name] = checked
+		for _, s := range slices.Concat(keys.SourceGroups(&p.SubTopologies[i])...) {
+			checked := groupOf[s.FullName(cfg.App)]
+			if checked == nil {
+				continue
 			}
-			if len(checked.inputs) > 0 {
+			g.byTopic[s.Name] = checked
+			if !slices.Contains(g.groups[i], checked) {
 				g.groups[i] = append(g.groups[i], checked)
+			}
+			if !slices.Contains(g.all, checked) {
 				g.all = append(g.all, checked)
 			}
 		}
 	}
 	return g, nil
+}
+
+// newGroups returns the group for each of the whole program's checked inputs.
+func (g *Guard) newGroups() map[string]*group {
+	notes := newNotebook(&g.cfg)
+	groupOf := map[string]*group{}
+	p := g.cfg.program().Plan()
+	for i := range p.SubTopologies {
+		for _, sources := range keys.SourceGroups(&p.SubTopologies[i]) {
+			checked := newGroup(g, notes, &p.SubTopologies[i], sources)
+			for _, in := range checked.inputs {
+				groupOf[in.Name] = checked
+			}
+		}
+	}
+	return groupOf
 }
 
 // Start starts the Guard's goroutines. They must run for as long as the workers do.

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/stream/internal/lifecycle/plantopic"
 	"github.com/leatlog/leat/stream/internal/topics/keys"
 )
@@ -23,7 +24,7 @@ type notebook struct {
 }
 
 func newNotebook(cfg *Config) *notebook {
-	return &notebook{cfg: cfg, turn: semaphore.NewWeighted(1), stored: plantopic.NewKeyNotes(cfg.Client, cfg.App)}
+	return &notebook{cfg: cfg, turn: semaphore.NewWeighted(1), stored: plantopic.NewKeyNotes(cfg.Client, plan.ServingApp(cfg.App))}
 }
 
 // exchange appends notes, if there are any, and then passes all notes and skips to use. It does so even if it returns an

@@ -25,6 +25,9 @@ func (g *group) prepare(ctx context.Context) error {
 		return err
 	}
 	defer g.preparing.Release(1)
+	if err := g.lookUpUnread(ctx); err != nil {
+		return err
+	}
 	topics := g.topics()
 	if v := g.currentView(); v != nil && v.rule.Group().Equal(topics) {
 		return nil
@@ -53,11 +56,24 @@ func (g *group) prepare(ctx context.Context) error {
 	return err
 }
 
+// lookUpUnread looks up the IDs of the inputs that no task reads, as in a rebuild.
+func (g *group) lookUpUnread(ctx context.Context) error {
+	for _, in := range g.inputs {
+		if g.guard.byTopic[in.Name] == g {
+			continue
+		}
+		if _, err := g.cfg.IDs.LookUp(ctx, in.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // topics describes the group's topics. It leaves out those with one partition, in which no key can be misplaced.
 func (g *group) topics() keys.Group {
 	topics := keys.Group{HasOwn: len(g.ownTopics) > 0}
 	for _, in := range g.inputs {
-		if partitions := g.cfg.Topics.Layout().Partitions[in.Name]; partitions > 1 {
+		if partitions := g.cfg.program().Layout().Partitions[in.Name]; partitions > 1 {
 			topics.Inputs = append(topics.Inputs, keys.Input{Topic: in.Name, ID: plantopic.TopicID(g.cfg.IDs.LastID(in.Name).Topic), Partitions: partitions})
 		}
 	}
@@ -82,7 +98,7 @@ func (g *group) readPasts(ctx context.Context, inputs []keys.Input) (map[string]
 	if len(inputs) == 0 {
 		return nil, nil
 	}
-	fetched, err := g.cfg.Client.CommittedSoFar(ctx, g.cfg.App, partitionsOf(inputs...))
+	fetched, err := g.cfg.Client.CommittedSoFar(ctx, plan.ServingApp(g.cfg.App), partitionsOf(inputs...))
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +113,8 @@ func (g *group) readPasts(ctx context.Context, inputs []keys.Input) (map[string]
 			hasRead = hasRead || isPreloaded || (isCurrent && saved.Task.Commits > 0)
 			isRescaled = isRescaled || (isCurrent && saved.Input.Split.From > 0)
 		}
-		if hasRead || isRescaled {
+		isExempt := hasRead && g.cfg.mayExempt(in.Topic)
+		if isExempt || isRescaled {
 			pasts[in.Topic], err = g.readPast(ctx, in, isRescaled)
 			if err != nil {
 				return nil, err

@@ -66,9 +66,9 @@ func (r *Reader) nextChecked(fetch func() (*worker.Chunk, error)) (*worker.Chunk
 		if chunk, err = fetch(); chunk == nil || err != nil {
 			return chunk, err
 		}
+		chunk.Records = r.guard.WithoutSkipped(r.partition, chunk.Records)
 	}
 	if r.group == nil {
-		chunk.Records = r.guard.WithoutSkipped(r.partition, chunk.Records)
 		return chunk, nil
 	}
 	v := r.group.currentView()

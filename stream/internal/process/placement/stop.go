@@ -133,6 +133,9 @@ func (g *group) announce(ctx context.Context, stops []*stop) {
 			g.cfg.Monitor.Log.Error().Err(advice).Stringer("partition", s.partition).Msg("a key is in the wrong partition, so its readers have stopped")
 			g.cfg.Monitor.Report(advice)
 		}
+		if g.cfg.Deploy != nil {
+			g.cfg.Monitor.Fail(advice)
+		}
 	}
 }
 
