@@ -93,10 +93,12 @@ func (k *KeyNotes) add(r *plan.Record) error {
 	if !strings.HasPrefix(key, keysPrefix(k.app)) {
 		return nil
 	}
-	if i := slices.IndexFunc(k.notes, func(n keyNote) bool { return n.key == key }); i >= 0 {
-		k.bytes -= k.notes[i].bytes
-		k.notes = slices.Delete(k.notes, i, i+1)
-	}
+	k.notes = slices.DeleteFunc(k.notes, func(n keyNote) bool { // there can be a stored note and a local one
+		if n.key == key {
+			k.bytes -= n.bytes
+		}
+		return n.key == key
+	})
 	if r.Value == nil {
 		return nil
 	}
