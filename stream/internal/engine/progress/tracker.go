@@ -58,7 +58,8 @@ type Tracker struct {
 	orderRounds, clockRounds rounds
 	quiet                    map[string][]quiet
 	// isEmpty is set for each of the app's input topics until a snapshot shows a record in it.
-	isEmpty map[string]bool
+	isEmpty   map[string]bool
+	followers followers
 	// written tracks the upstream repartition topics and the sub-topology's own outputs, by full name.
 	written  map[string]*written
 	entities entityBacklogs
@@ -137,6 +138,7 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 			t.clocked = append(t.clocked, other.TopicsWithoutRedrives(app))
 		}
 	}
+	t.followers = newFollowers(p, app, t.sub)
 	t.written = map[string]*written{}
 	for _, s := range t.sub.Sources {
 		if s.Internal && s.Timed {
@@ -164,7 +166,7 @@ func readsClockBehindCalls(sub *plan.SubTopology) bool {
 // Topics returns the full names of the topics that a snapshot must have.
 func (t *Tracker) Topics() []string {
 	awaited := t.awaitedTopics()
-	return sortedSet(slices.Concat(awaited, t.entities.commandsFor(awaited)))
+	return sortedSet(slices.Concat(awaited, t.entities.commandsFor(awaited), t.followers.witnesses))
 }
 
 // awaitedTopics returns the topics for whose writers the tasks may wait.
@@ -231,7 +233,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 			}
 		}
 		in.Lead, in.Rising = snapshot.lead(s.Leaders)
-		if s.Follows && !slices.Contains(in.Idle, false) {
+		if s.Follows && !slices.Contains(in.Idle, false) && t.followers.mayFollow(in.Reached, snapshot) {
 			in.Reached = max(in.Reached, in.Lead)
 		}
 		if s.Internal {

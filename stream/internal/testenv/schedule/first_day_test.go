@@ -75,7 +75,7 @@ func TestSortedHistoryMayFollowTheImportIntoARunningApp(t *testing.T) {
 	}
 	slices.Sort(want)
 	for name, join := range dailyShapes {
-		for _, pause := range []time.Duration{time.Second} {
+		for _, pause := range []time.Duration{time.Second, time.Minute} {
 			for _, restarts := range []bool{false, true} {
 				t.Run(fmt.Sprint(name, " ", pause, " ", restarts), func(t *testing.T) {
 					w := startEmpty(t, join, 0, new(today))
