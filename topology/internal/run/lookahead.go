@@ -174,8 +174,8 @@ func (s *lookahead) predict(l *lookup, record *plan.Record, turn plan.Turn) (mis
 		return false, err
 	}
 	t := trial{lookup: l}
-	err = t.passOn(i.nodes.byID[s.node], s.record)
-	return t.reachesJoin && !t.reachesTable, err
+	t.passOn(i.nodes.byID[s.node], s.record)
+	return t.reachesJoin && !t.reachesTable, nil
 }
 
 // decodeKeyAndTime returns a decoded record whose value may be missing. Its event time is valid only if needsTime is set.
@@ -202,32 +202,31 @@ type trial struct {
 }
 
 // passOn follows a result of a node.
-func (t *trial) passOn(from *node, r AnyRecord) error {
+func (t *trial) passOn(from *node, r AnyRecord) {
 	for _, n := range t.next(from) {
-		var err error
 		switch {
 		case !t.needsTrial(n):
 			t.reachesJoin = t.reachesJoin || t.toJoin[n.ID]
 			t.reachesTable = t.reachesTable || t.toTable[n.ID]
 		case n.forwards:
-			err = t.passOn(n, r)
+			t.passOn(n, r)
 		default:
-			err = t.run(n, r)
-		}
-		if err != nil {
-			return err
+			_ = t.run(n, r) // if the error policy skips this result, the record's other results and branches still go on
 		}
 	}
-	return nil
 }
 
 // run passes a record to an operator whose outlets lead to the trial instead of their readers.
-func (t *trial) run(n *node, r AnyRecord) error {
+func (t *trial) run(n *node, r AnyRecord) (err error) {
+	defer plan.Catch(&err)
 	for _, id := range append(slices.Clip(n.sideOutputs), n.ID) {
 		from := t.in.I.nodes.byID[id]
 		if o := from.outlet; o != nil {
 			defer func(original AnyOutlet) { *o = original }(*o)
-			o.to = func(result AnyRecord) error { return t.passOn(from, result) }
+			o.to = func(result AnyRecord) error {
+				t.passOn(from, result)
+				return nil
+			}
 		}
 	}
 	return toOperator(n.ID, n.sink(0).Process, r)
