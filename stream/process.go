@@ -265,6 +265,7 @@ func (a *App) openSources(ctx context.Context, p *process) (err error) {
 	p.sources, err = sources.Open(ctx, sources.Config{
 		Base: p.Base, Feeds: a.plan.Feeds, Hurry: p.meter.Hurry, Stores: p.disk, BufferBytes: p.budget.Produce(cfg.Workers + len(a.plan.Feeds)),
 		Registry: cfg.SchemaRegistry, CommitInterval: cfg.CommitInterval, Stdin: cmp.Or[io.Reader](cfg.Stdin, os.Stdin),
+		FailoverTimeout: cfg.FailoverTimeout,
 	})
 	p.closers = append(p.closers, p.sources.Close)
 	p.meter.Fed = p.sources.Fed

@@ -149,6 +149,8 @@ type Host struct {
 	// A source that can answer its sender calls Check before it emits any part of a request, and passes the error on.
 	// Check is safe for concurrent use. It refuses a key or a value of more than 500 KB.
 	Check func(record any, now time.Time) error
+	// FailoverTimeout is the app's setting of that name: how long producers may hold their records after a broker has gone silent.
+	FailoverTimeout time.Duration
 	// Stdin is the program's standard input.
 	Stdin io.Reader
 	// Registry is the app's Schema Registry, or nil. Use it with serde.Bind if the input has schemas.

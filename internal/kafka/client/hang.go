@@ -140,11 +140,8 @@ func isUnanswered(err error) bool {
 
 // IsSilent reports whether a broker neither answers nor refuses a connection within two seconds, like a machine without
 // power. It also returns true if the broker can't be called, because Kafka before 4.0 hides a failed broker's address.
-//
-// No other error proves that producers have noticed the failure. For example, a proxy closes new connections to a dead
-// broker, while the producers' connections still hang.
 func (c *Client) IsSilent(ctx context.Context, broker int32) bool {
-	ctx, cancel := context.WithTimeout(ctx, suspectAfter)
+	ctx, cancel := context.WithTimeout(ctx, SilentAfter)
 	defer cancel()
 	address := c.metadata.address(broker)
 	if address == "" {
@@ -156,6 +153,17 @@ func (c *Client) IsSilent(ctx context.Context, broker int32) bool {
 		address = brokers[i].Address
 	}
 	_, err := c.callAddress(ctx, address)
+	return IsSilence(err)
+}
+
+// SilentAfter is how long a call waits before the broker counts as silent.
+const SilentAfter = suspectAfter
+
+// IsSilence reports whether a call to a broker has failed without being refused.
+//
+// No other error proves that producers have noticed the failure. For example, a proxy closes new connections to a dead
+// broker, while the producers' connections still hang.
+func IsSilence(err error) bool {
 	return err != nil && !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.ECONNRESET)
 }
 

@@ -34,6 +34,7 @@ const (
 type description struct {
 	kmsg.MetadataResponseTopic
 	cluster string
+	brokers []kmsg.MetadataResponseBroker
 }
 
 func describe(ctx context.Context, client *kgo.Client, topic string) (found description, err error) {
@@ -47,6 +48,7 @@ func describe(ctx context.Context, client *kgo.Client, topic string) (found desc
 		return found, fmt.Errorf("the broker has described %d topics instead of one", len(response.Topics))
 	}
 	found.MetadataResponseTopic = response.Topics[0]
+	found.brokers = response.Brokers
 	if response.ClusterID != nil {
 		found.cluster = *response.ClusterID
 	}
@@ -55,10 +57,12 @@ func describe(ctx context.Context, client *kgo.Client, topic string) (found desc
 
 // fetcher fills the queues of a topic's partitions.
 type fetcher struct {
-	client   *kgo.Client
-	isTable  bool
-	since    time.Time
-	idleWait time.Duration
+	client    *kgo.Client
+	options   []kgo.Opt
+	producers *producers
+	isTable   bool
+	since     time.Time
+	idleWait  time.Duration
 	// position's cursors are only updated for a checkpoint. partitions has the current ones.
 	position    position
 	partitions  []*partition
@@ -86,6 +90,7 @@ func (f *fetcher) refresh(ctx context.Context) error {
 	for _, p := range found.Partitions {
 		f.partitions[p.Partition].setLeader(p.Leader, p.LeaderEpoch)
 	}
+	f.producers.learn(found)
 	f.topicID = found.TopicID
 	f.describedAt = time.Now()
 	return nil
@@ -139,15 +144,17 @@ func (f *fetcher) fetch(ctx context.Context) error {
 	if slices.ContainsFunc(wanted, (*partition).hasMore) {
 		wait = busyWait
 	}
+	began := time.Now()
 	var requests errgroup.Group
 	for leader, partitions := range byLeader {
 		requests.Go(func() error { return f.fetchFrom(ctx, leader, partitions, wait) })
 	}
-	err := requests.Wait()
-	if err != nil {
+	if err := requests.Wait(); err != nil {
 		f.describedAt = time.Time{}
+		return err
 	}
-	return err
+	f.observeFetch(ctx, time.Since(began)-wait)
+	return nil
 }
 
 // wantedPartitions returns the partitions that a fetch must cover. A stream leaves out those without a leader, as long as it has
@@ -176,7 +183,10 @@ func (f *fetcher) fetchFrom(ctx context.Context, leader int32, partitions []*par
 		return fmt.Errorf("partition %d: %w", partitions[0].id, kerr.LeaderNotAvailable)
 	}
 	sent := time.Now()
+	listed := make(chan map[int32]int64, 1)
+	go func() { listed <- f.listLogEnds(ctx, leader, partitions) }()
 	response, err := f.request(partitions, wait).RequestWith(ctx, f.client.Broker(int(leader)))
+	logEnds := <-listed
 	if err == nil {
 		err = kerr.ErrorForCode(response.ErrorCode)
 	}
@@ -187,7 +197,7 @@ func (f *fetcher) fetchFrom(ctx context.Context, leader int32, partitions []*par
 	var failed []error
 	for _, topic := range response.Topics {
 		for _, answer := range topic.Partitions {
-			failed = append(failed, f.partitions[answer.Partition].accept(&answer, sent, mayMissTombstones))
+			failed = append(failed, f.partitions[answer.Partition].accept(&answer, end{offset: logEnds[answer.Partition], at: sent}, mayMissTombstones))
 		}
 	}
 	return errors.Join(failed...)

@@ -107,9 +107,12 @@ func (s *Source[K, V]) Read(ctx context.Context, from []byte, out source.Output[
 		return s.wrap(err)
 	}
 	defer r.client.Close()
-	defer r.reportOffline(nil) // the next Read finds out again which partitions are offline
+	defer r.report("") // the next Read finds out again whether the problem lasts
 	for err == nil {
 		err = r.step(ctx)
+	}
+	if ctx.Err() != nil { // the source may run elsewhere for a long time
+		r.producers.watch.Forget()
 	}
 	return s.wrap(err)
 }

@@ -76,7 +76,11 @@ type merged struct{ *Source[string, string] }
 
 type tableOutput struct{ source.Output[string, string] }
 
-func (tableOutput) Host() source.Host { return source.Host{Table: true} }
+func (o tableOutput) Host() source.Host {
+	host := o.Output.Host()
+	host.Table = true
+	return host
+}
 
 func (m merged) Read(ctx context.Context, from []byte, out source.Output[string, string]) error {
 	return m.Source.Read(ctx, from, tableOutput{out})

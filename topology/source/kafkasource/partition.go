@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/kafka/failover"
 	"github.com/leatlog/leat/internal/pause"
 )
 
@@ -35,10 +36,14 @@ type partition struct {
 	newest, goal end
 	// readUntil is the time of the last end that next has reached.
 	readUntil time.Time
+	// hidden is the oldest end that the high watermark hasn't reached, or zero. hasResumed is set if it has reached one after a stall.
+	hidden        end
+	hasResumed    bool
+	previousFetch time.Time
 }
 
-// end says that all records written before a time are below an offset. The offset is the high watermark and not the last
-// stable offset, because committed records can be waiting behind an open transaction.
+// end says that all records written before a time are below an offset. The offset is the end of the leader's log, because
+// records can be waiting behind an open transaction, or for a silent follower.
 type end struct {
 	offset int64
 	at     time.Time
@@ -59,9 +64,9 @@ func (p *partition) isLeaderless() bool { return p.leader < 0 }
 // hasMore reports whether a fetch would return records at once.
 func (p *partition) hasMore() bool { return p.fetched.Offset < p.stable }
 
-// accept queues the records from a fetch that was sent at the given time. The queue must be empty. With refuseGaps, accept
-// fails if compaction has removed any records.
-func (p *partition) accept(answer *kmsg.FetchResponseTopicPartition, sent time.Time, refuseGaps bool) error {
+// accept queues the records from a fetch. logEnd has the time at which it was sent, and the offset 0 if the leader hasn't revealed its
+// log's end. The queue must be empty. With refuseGaps, accept fails if compaction has removed any records.
+func (p *partition) accept(answer *kmsg.FetchResponseTopicPartition, logEnd end, refuseGaps bool) error {
 	from := p.fetched.Offset
 	if answer.ErrorCode == kerr.OffsetOutOfRange.Code {
 		return fmt.Errorf("partition %d, offset %d: %w", p.id, from, errOutOfRange)
@@ -89,12 +94,26 @@ func (p *partition) accept(answer *kmsg.FetchResponseTopicPartition, sent time.T
 		}
 	}
 	p.stable = answer.LastStableOffset
-	p.newest = end{offset: answer.HighWatermark, at: sent}
+	p.newest = end{offset: max(answer.HighWatermark, logEnd.offset), at: logEnd.at}
+	p.followReplication(answer.HighWatermark)
+	p.goal.offset = min(p.goal.offset, p.newest.offset) // a new leader may lack the records
 	if p.goal.at.IsZero() {
 		p.goal = p.newest
 	}
 	p.settle()
 	return nil
+}
+
+// followReplication notices when the followers copy records after a stall, during which the producers were blocked.
+func (p *partition) followReplication(highWatermark int64) {
+	if !p.hidden.at.IsZero() && highWatermark >= min(p.hidden.offset, p.newest.offset) {
+		p.hasResumed = p.previousFetch.Sub(p.hidden.at) >= failover.AfterStall
+		p.hidden = end{}
+	}
+	if p.hidden.at.IsZero() && highWatermark < p.newest.offset {
+		p.hidden = p.newest
+	}
+	p.previousFetch = p.newest.at
 }
 
 // pop moves past the first queued record.

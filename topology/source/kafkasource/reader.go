@@ -1,6 +1,7 @@
 package kafkasource
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,8 +34,8 @@ type reader[K, V any] struct {
 	schemaIDs *plan.SchemaIDs
 	// hasPosition is set once there is a checkpoint, from this Read or an earlier one.
 	hasPosition bool
-	// offline has the partitions that the current problem names.
-	offline []int32
+	// problem is the text of the current warning, or "".
+	problem string
 }
 
 func newReader[K, V any](s *Source[K, V], from []byte, out source.Output[K, V]) (*reader[K, V], error) {
@@ -58,7 +59,7 @@ func newReader[K, V any](s *Source[K, V], from []byte, out source.Output[K, V]) 
 		return nil, err
 	}
 	r := &reader[K, V]{
-		fetcher:   fetcher{isTable: host.Table, since: s.since, idleWait: s.idleWait, position: at},
+		fetcher:   fetcher{isTable: host.Table, since: s.since, idleWait: s.idleWait, position: at, options: s.clientOptions(), producers: producersOf(host, s.topic)},
 		keys:      serde.Bind(s.keys, plan.PlaceOf(host.Registry, s.topic, true)),
 		values:    serde.Bind(s.values, plan.PlaceOf(host.Registry, s.topic, false)),
 		schemaIDs: plan.SchemaIDsOf(s.keys, s.values), out: out, hasPosition: from != nil,
@@ -66,7 +67,7 @@ func newReader[K, V any](s *Source[K, V], from []byte, out source.Output[K, V]) 
 	for id, next := range at.Next {
 		r.partitions = append(r.partitions, newPartition(id, next))
 	}
-	r.client, err = kgo.NewClient(s.clientOptions()...)
+	r.client, err = kgo.NewClient(r.options...)
 	return r, err
 }
 
@@ -75,7 +76,7 @@ func (r *reader[K, V]) step(ctx context.Context) error {
 	if err := r.fetchPatiently(ctx); err != nil {
 		return err
 	}
-	r.reportOffline(r.offlinePartitions())
+	r.report(cmp.Or(r.offlineProblem(), r.producers.problem()))
 	emit := r.emitAll
 	if r.isTable {
 		emit = r.emitMerged
@@ -90,7 +91,7 @@ func (r *reader[K, V]) step(ctx context.Context) error {
 	r.out.Report("pending_records", float64(pending))
 
 	asOf := slices.MinFunc(r.partitions, func(a, b *partition) int { return a.readUntil.Compare(b.readUntil) }).readUntil
-	if asOf.IsZero() {
+	if asOf.IsZero() || r.producers.mayHoldRecords() {
 		return r.checkpoint()
 	}
 	r.position.Loaded = true
@@ -101,18 +102,27 @@ func (r *reader[K, V]) step(ctx context.Context) error {
 	return r.out.CaughtUp(asOf)
 }
 
-// reportOffline reports a problem that names the given partitions, or ends that problem if there are none.
-func (r *reader[K, V]) reportOffline(offline []int32) {
-	if slices.Equal(offline, r.offline) {
+// offlineProblem names the partitions without a leader, or returns "".
+func (r *reader[K, V]) offlineProblem() string {
+	offline := r.offlinePartitions()
+	if len(offline) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the partitions %v of topic %q have no leader, so windows and joins are waiting for them: "+
+		"bring their brokers back", offline, r.position.Topic)
+}
+
+// report replaces the source's warning. An empty text ends it.
+func (r *reader[K, V]) report(problem string) {
+	if problem == r.problem {
 		return
 	}
-	r.offline = offline
-	var problem error
-	if len(offline) > 0 {
-		problem = fmt.Errorf("the partitions %v of topic %q have no leader, so windows and joins are waiting for them: "+
-			"bring their brokers back", offline, r.position.Topic)
+	r.problem = problem
+	var err error
+	if problem != "" {
+		err = errors.New(problem)
 	}
-	r.out.Host().Warn(problem)
+	r.out.Host().Warn(err)
 }
 
 func (r *reader[K, V]) fetchPatiently(ctx context.Context) error {
@@ -124,7 +134,11 @@ func (r *reader[K, V]) fetchPatiently(ctx context.Context) error {
 			return cannotResume("%v: unread records were deleted, or the partition was truncated", err)
 		case err == nil, errors.Is(err, source.ErrCannotResume), errors.Is(err, errOutOfRange), isKafkas && !refusal.Retriable:
 			return err
-		case time.Since(began) > retryTime || !pause.For(ctx, retryPause):
+		case ctx.Err() != nil:
+			return err
+		}
+		r.producers.watch.Fail(time.Now(), r.isSilent(ctx))
+		if time.Since(began) > retryTime || !pause.For(ctx, retryPause) {
 			return err
 		}
 	}

@@ -44,9 +44,10 @@ type Config struct {
 	// BufferBytes limits each source's unacknowledged records.
 	BufferBytes int
 	// These come from stream.Config.
-	CommitInterval time.Duration
-	Stdin          io.Reader
-	Registry       *serde.Registry
+	CommitInterval  time.Duration
+	FailoverTimeout time.Duration
+	Stdin           io.Reader
+	Registry        *serde.Registry
 }
 
 // Sources runs the sources of a process. It is safe for concurrent use.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/kafka/failover"
 	"github.com/leatlog/leat/internal/plan"
 )
 
@@ -28,7 +29,7 @@ type Report struct {
 	// Joined is the result of [Snapshot.Joined].
 	Joined plan.Offsets `json:",omitempty"`
 	// Failovers lists the input topics whose producers the app is waiting for.
-	Failovers []Failover `json:",omitempty"`
+	Failovers []failover.Wait `json:",omitempty"`
 	// Upstream lists the other apps that the app is waiting for, or can't.
 	Upstream UpstreamStatus `json:",omitzero"`
 	// Next describes the next snapshot.

@@ -350,5 +350,5 @@ func (b *backlog) observe(before, until, now int64) {
 
 // FailoversOf returns the failovers of an upstream app's inputs. While that app waits for its producers, its readers must wait too.
 func FailoversOf(app UpstreamApp, limits Limits) Failovers {
-	return Failovers{Topics: app.Inputs, timeout: limits.Failover}
+	return Failovers{Topics: app.Inputs, Timeout: limits.Failover}
 }

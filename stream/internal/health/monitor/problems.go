@@ -13,10 +13,10 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/leatlog/leat/internal/kafka/client"
+	"github.com/leatlog/leat/internal/kafka/failover"
 	"github.com/leatlog/leat/internal/plan"
 	"github.com/leatlog/leat/internal/plan/prop"
 	"github.com/leatlog/leat/internal/plan/rollupinfo"
-	"github.com/leatlog/leat/stream/internal/engine/progress"
 	"github.com/leatlog/leat/stream/internal/health/appstate"
 	"github.com/leatlog/leat/stream/internal/health/status"
 	"github.com/leatlog/leat/stream/internal/health/symptom"
@@ -284,7 +284,7 @@ func (m *Monitor) SetUnreadable(partitions map[client.Partition]error) {
 }
 
 // SetFailovers replaces the pending failovers. Only the long waits for a silent broker are reported.
-func (m *Monitor) SetFailovers(failovers []progress.Failover) {
+func (m *Monitor) SetFailovers(failovers []failover.Wait) {
 	var problems []status.Problem
 	for _, f := range failovers {
 		if f.Silent && !f.Until.IsZero() { // a partition that has no leader yet is reported as stuck instead
