@@ -159,7 +159,7 @@ type DisorderKind uint8
 const (
 	// BeyondBound means that the record exceeds its source's disorder bound.
 	BeyondBound DisorderKind = iota
-	// BehindPromise means that the record is older than a [Handover.Watermark] earlier in its partition.
+	// BehindPromise means that the record is older than a [Handover]'s firm watermark earlier in its partition.
 	BehindPromise
 	// AfterLookup means that a table version arrived after a join had looked up a time at which the version is valid.
 	AfterLookup
@@ -182,7 +182,7 @@ func (e *DisorderError) Error() string {
 			"or a join, and its results must stay in order: combine the inputs in that app, or give its topic the option WithoutTimeHeader", reached, at)
 	case BehindPromise:
 		return fmt.Sprintf("another app has written a record with event time %s after the partition had reached %s: the topic has several writers, or its writer "+
-			"was reset or had an idle input: give each writer its own topic, or give the source the option Disorder", at, reached)
+			"was reset: give each writer its own topic, or give the source the option Disorder", at, reached)
 	}
 	return fmt.Sprintf("a table version from %s arrived after its partition had reached %s, so a join may have used an outdated version: "+
 		"increase the topology.Disorder of the table's source by %v", at, reached, more)

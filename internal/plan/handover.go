@@ -17,6 +17,9 @@ type Handover struct {
 	Time int64
 	// Watermark is a lower bound for the Time of all later records in the partition, or NoTime.
 	Watermark int64
+	// FirmLag is how far the firm watermark is behind Watermark. It is 0 unless Watermark has skipped an idle partition, whose
+	// records can then break its bound.
+	FirmLag int64
 	// Exempt is set if the record is never late, see [Origin].
 	Exempt bool
 	// Quiet is set if the writer had caught up and had little traffic. Readers then wait for it no longer than for an
@@ -37,6 +40,10 @@ type Handover struct {
 // The check is the timestamp modulo a prime. It detects that the header was copied to a record with a different
 // timestamp, or that the broker replaced the timestamp.
 const HeaderHandover = "leat.turn"
+
+// HeaderFirmLag directly precedes [HeaderHandover] if [Handover.FirmLag] isn't 0. Its value is a varint. It is a header of its own,
+// because Leat 0.3 ignores a handover with an unknown flag.
+const HeaderFirmLag = "leat.firm"
 
 const (
 	hasWatermark = 1 << iota
@@ -73,6 +80,17 @@ func (h *Handover) Append(dst []byte, timestamp int64) []byte {
 	return append(dst, h.Order[:min(len(h.Order), longestOrder)]...)
 }
 
+// AppendHeaders appends the headers for a record with this timestamp. Their values use buffer, which it returns for reuse.
+func (h *Handover) AppendHeaders(headers []Header, buffer []byte, timestamp int64) ([]Header, []byte) {
+	buffer = h.Append(buffer[:0], timestamp)
+	size := len(buffer)
+	if h.FirmLag != 0 {
+		buffer = binary.AppendVarint(buffer, h.FirmLag)
+		headers = append(headers, Header{Key: HeaderFirmLag, Value: buffer[size:]})
+	}
+	return append(headers, Header{Key: HeaderHandover, Value: buffer[:size:size]}), buffer
+}
+
 // AppendOrder appends the [Handover.Order] for a record with turn t and event time at. The encoding preserves order.
 func AppendOrder(dst []byte, t *Turn, at int64) []byte {
 	return appendTurnAt(dst, max(0, t.Time-at), t)
@@ -81,8 +99,13 @@ func AppendOrder(dst []byte, t *Turn, at int64) []byte {
 // HasHandover reports whether the last header is [HeaderHandover].
 func HasHandover(headers []Header) bool { return endsWith(headers, HeaderHandover) }
 
-// WithoutHandover returns the headers without a trailing [HeaderHandover].
-func WithoutHandover(headers []Header) []Header { return withoutLast(headers, HeaderHandover) }
+// WithoutHandover returns the headers without a trailing [HeaderHandover] and its [HeaderFirmLag].
+func WithoutHandover(headers []Header) []Header {
+	if !HasHandover(headers) {
+		return headers
+	}
+	return withoutLast(withoutLast(headers, HeaderHandover), HeaderFirmLag)
+}
 
 // HandoverOf returns a record's handover. ok is false if the header is missing, malformed or copied from a record with
 // a different timestamp. Any producer can write such a header, so none of these cases is an error.
@@ -110,6 +133,10 @@ func HandoverOf(r *Record) (h Handover, ok bool) {
 	h.Order = in.Rest
 
 	const latest = 1 << 48 // after the year 9999
+	if others := r.Headers[:len(r.Headers)-1]; endsWith(others, HeaderFirmLag) {
+		lag := varint.Reader{Rest: others[len(others)-1].Value}
+		h.FirmLag = min(max(0, lag.Int()), latest)
+	}
 	timesInRange := min(h.Time, h.Watermark) >= NoTime && max(h.Time, h.Watermark) < latest
 	return h, !in.Failed && timesInRange && len(h.Order) <= longestOrder
 }
@@ -124,6 +151,6 @@ func (s *Source) Sorts(r *Record) bool {
 
 // HandoverContext is a [Context] whose task hands time over to other apps.
 type HandoverContext interface {
-	// Promise returns [Handover.Watermark] and [Handover.Quiet] for the next record of a sink with [Sink.HandsOver].
-	Promise(sink int) (watermark int64, quiet bool)
+	// Promise returns the handover for the next record of a sink with [Sink.HandsOver]. Only Watermark, FirmLag and Quiet are set.
+	Promise(sink int) Handover
 }

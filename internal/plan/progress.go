@@ -72,6 +72,8 @@ type InputProgress struct {
 	// HasPromptWriters is set if proofs of order cover everything that other apps have yet to write to an input topic for their earlier
 	// input. The task then needn't wait for idleness after such an app has worked through a backlog.
 	HasPromptWriters bool `json:",omitempty"`
+	// MayBeShared is set if several apps write an input topic, or if the reader hasn't found out yet.
+	MayBeShared bool `json:",omitempty"`
 	// DrainEnds are the offsets at which a drain stops reading an input topic, whatever the records' times are. It is nil
 	// until the drain has lasted for a moment.
 	DrainEnds []int64 `json:"-"`

@@ -9,6 +9,7 @@ import "time"
 //   - An input partition's firm watermark is its own confirmed partition time.
 //   - An operator's is the minimum over all of its inputs, and is held back like its watermark.
 //   - A task commits it as checkpoint.Firm, and readers learn it from snapshots and watermark records.
+//   - Other apps learn it from [plan.Handover.FirmLag]. If several apps write a topic, its readers have none.
 //
 // The two are equal unless an idle partition lags. So where none is recorded, as by a process of Leat 0.3, the watermark
 // stands in for it.

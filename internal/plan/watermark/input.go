@@ -13,6 +13,8 @@ type Input struct {
 	PartitionTime
 	// Promise is a lower bound for the turn times of future records.
 	Promise int64
+	// Firm is a lower bound for the times that another app will hand over, even if one of its idle partitions resumes.
+	Firm int64
 	// Disorder is the declared bound in milliseconds, or 0.
 	Disorder int64
 	// Behind is set if the upstream app's last record indicated that it may be catching up.
@@ -66,19 +68,25 @@ func (in *Input) Read(eventTime, written int64, g plan.Guards, h *plan.Handover,
 		r.Doubt, r.TimestampDoubt = in.takeOver(r.Claim, written, g, believes)
 		believed := min(h.Time, in.Time)
 		own, bound = min(own, believed), believed-in.Disorder
-		wanted := max(own, bound, 0)
+		wanted := HandedOverTime(eventTime, believed, in.Disorder)
 		r.Time = max(wanted, in.Promise)
 		r.HandedOver = wanted >= in.Promise && believed == h.Time
 		if wanted < in.Promise {
 			r.Disorder = plan.DisorderError{Kind: plan.BehindPromise, Time: wanted, Reached: in.Promise}
 		}
 		in.Promise = max(in.Promise, min(h.Watermark, in.Time)-in.Disorder)
+		in.Firm = max(in.Firm, min(h.Watermark-h.FirmLag, in.Time)-in.Disorder)
 		in.Behind = !h.Quiet
 	}
 	if in.Disorder > 0 && own != plan.NoTime && own < bound {
 		r.Disorder = plan.DisorderError{Kind: plan.BeyondBound, Time: own, Reached: r.Time}
 	}
 	return r
+}
+
+// HandedOverTime returns the time at which another app's record belongs, given the time in its header and the reader's disorder bound.
+func HandedOverTime(eventTime, claim, disorder int64) int64 {
+	return max(min(eventTime, claim), claim-disorder, 0)
 }
 
 // takeOver advances the partition time to the time that another app claims in a record's header.

@@ -36,11 +36,12 @@ func (s *stamper) handOver(r *plan.Record, stamp *plan.Stamp, step uint64) {
 	h := s.handover
 	at := max(0, h.lag.At(stamp.Time)) // the turn's time, converted to event time
 	h.order = plan.AppendStep(plan.AppendOrder(h.order[:0], &stamp.Turn, at), step)
-	value := plan.Handover{Time: at, Exempt: stamp.Origin == plan.Exempt, Order: h.order}
+	value := h.ctx.Promise(h.sink)
+	value.Time = at
+	value.Exempt = stamp.Origin == plan.Exempt
+	value.Order = h.order
 	value.Early = at < r.Timestamp && r.Timestamp <= stamp.Time
 	value.InSequence = !h.byTimestamp
-	value.Watermark, value.Quiet = h.ctx.Promise(h.sink)
-	s.value = value.Append(s.value[:0], r.Timestamp)
-	s.headers = append(append(s.headers[:0], r.Headers...), plan.Header{Key: plan.HeaderHandover, Value: s.value})
+	s.headers, s.value = value.AppendHeaders(append(s.headers[:0], r.Headers...), s.value, r.Timestamp)
 	r.Headers = s.headers
 }

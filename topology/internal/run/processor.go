@@ -39,7 +39,13 @@ func (i *Instance) Watermark(sink int) plan.Watermark {
 }
 
 // Firm implements plan.Processor.
-func (i *Instance) Firm(sink int) int64 { return i.Time.written[sink].firm }
+func (i *Instance) Firm(sink int) int64 {
+	firm := i.Time.written[sink].firm
+	if lag := i.Time.lags[sink]; lag != nil {
+		return lag.At(firm)
+	}
+	return firm
+}
 
 // SkipIdle implements plan.Processor.
 func (i *Instance) SkipIdle(idle func(source int) bool) bool { return i.Time.skipIdle(idle) }

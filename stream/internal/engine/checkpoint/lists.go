@@ -73,7 +73,7 @@ func (p Promises) For(topic string) (plan.Watermark, bool) {
 }
 
 // Firm is the name of an entry in [Promises], and can't be a topic's. It exists only while the task's watermark for some
-// repartition topic has passed an idle partition. The entry's Time is the least firm watermark among such topics.
+// topic has passed an idle partition. The entry's Time is the least firm watermark among such topics.
 const Firm = "@firm"
 
 // FirmAt returns the firm watermark that goes with the time of one of the task's watermarks.

@@ -1,6 +1,10 @@
 package progress
 
-import "math"
+import (
+	"math"
+
+	"github.com/leatlog/leat/internal/plan"
+)
 
 // FeedEnded is the value in [Snapshot.Fed] for a feed that has committed the end of its input.
 const FeedEnded = math.MaxInt64
@@ -33,6 +37,12 @@ func (s *Snapshot) fedUntil(stages ...[]string) int64 {
 func (s *Snapshot) feedIsBehind(topic string) bool {
 	fed, hasFeed := s.Fed[topic]
 	return (hasFeed && IsBehind(fed, s.Began)) || s.Supplied[topic].Behind
+}
+
+// mayBeShared implements [plan.InputProgress.MayBeShared]. The reader itself can be one of the writers.
+func (s *Snapshot) mayBeShared(input plan.Source) bool {
+	supply, hasApp := s.Supplied[input.Name]
+	return hasApp && (supply.IsShared || input.Written)
 }
 
 // IsBehind reports whether a feed is down or has a backlog. fed is its entry in [Snapshot.Fed], and now is the wall

@@ -225,6 +225,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 		in.Aged = nil
 		in.Reached = idle.reached(s)
 		in.HasPromptWriters = snapshot.Supplied[topic].IsPrompt
+		in.MayBeShared = snapshot.mayBeShared(s)
 		for n, p := range snapshot.Topics[topic] { // a truncated log can end below the committed offset
 			in.Ends = append(in.Ends, max(p.End, p.Committed))
 			in.Idle = append(in.Idle, t.quiet[topic][n].idle)

@@ -42,6 +42,8 @@ type Supply struct {
 	Behind bool
 	// IsPrompt is set if the apps hold nothing back, so that all further records will come from input after Until.
 	IsPrompt bool
+	// IsShared is set if there may be several such apps. One app's watermarks then say nothing about the topic.
+	IsShared bool
 }
 
 // UpstreamLife says whether an upstream app runs. The zero value means that it does.
@@ -174,6 +176,7 @@ func supplied(s *Snapshot, links []*link) *Snapshot {
 		}
 		if other, isShared := held.Supplied[l.output]; isShared {
 			supply = Supply{Until: min(supply.Until, other.Until), Behind: supply.Behind || other.Behind, IsPrompt: supply.IsPrompt && other.IsPrompt}
+			supply.IsShared = true
 		}
 		held.Supplied[l.output] = supply
 	}

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/plan"
+	"github.com/leatlog/leat/internal/plan/watermark"
 )
 
 // This file is the task's part in the firm watermark, which never passes an idle partition. Package watermark explains it.
@@ -24,7 +25,21 @@ func (in *topicInput) firm() int64 {
 
 func (in *inheritedInput) firm() int64 { return in.own.firm() }
 
-func (c *unsortedClock) firm() int64 { return c.time.Promise }
+func (in *stampingInput) firm() int64 { return in.firmAt(in.time) }
+
+func (in *sortingInput) firm() int64 { return in.firmAt(in.timeAtPosition()) }
+
+// firmAt takes the time before the oldest unprocessed record. Another app's firm watermark isn't in the checkpoint, so after a
+// restart, the input learns it again from the next record. It says nothing about the records of a second app.
+func (c *unsortedClock) firmAt(position watermark.Input) int64 {
+	switch {
+	case c.hasRead && !c.hasHandovers:
+		return c.time.Promise
+	case c.apps == oneApp:
+		return position.Firm
+	}
+	return plan.NoTime
+}
 
 // firm isn't in the checkpoint. After a restart, the input learns it again from a snapshot or a watermark record.
 func (c *writersClock) firm() int64 { return c.writers.Firm }
@@ -39,7 +54,7 @@ func (t *Task) firmPromise() int64 {
 	least := int64(allFirm)
 	for i := range t.sinks {
 		s := &t.sinks[i]
-		if !s.hasWatermark || s.spec.HandsOver {
+		if !s.hasWatermark {
 			continue
 		}
 		committed, _ := t.committed.Promises.For(s.topic)

@@ -35,7 +35,8 @@ func switchToUnsorted(from *topicInput) input {
 	disorder := from.spec.DisorderMS
 	return inputWithClock(&unsortedClock{
 		externalPartition: from.externalPartition,
-		time:              watermark.Input{PartitionTime: from.time, Promise: from.time.Time, Disorder: disorder},
+		time:              watermark.Input{PartitionTime: from.time, Promise: from.time.Time, Firm: plan.NoTime, Disorder: disorder},
+		apps:              from.latestApps(),
 		floor:             from.followed,
 		disorderMS:        disorder,
 	})
@@ -78,7 +79,7 @@ func (in *stampingInput) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	in.countEventTime(r, eventTime)
 	stamp, after := in.read(r, eventTime, true)
 	in.time = after
-	return stamp
+	return in.forOperators(stamp, r)
 }
 
 func (in *stampingInput) watermark(horizon int64) plan.Watermark {
@@ -228,12 +229,12 @@ func (in *sortingInput) turnOf(r *plan.Record, _ int64) plan.Turn {
 	if in.isLoadedFirst(r) {
 		return noTurn
 	}
-	return in.headStamp().Turn
+	return in.forOperators(in.headStamp(), r).Turn
 }
 
 func (in *sortingInput) stamp(r *plan.Record, eventTime int64) plan.Stamp {
 	in.countEventTime(r, eventTime)
-	return in.headStamp()
+	return in.forOperators(in.headStamp(), r)
 }
 
 func (in *sortingInput) consume(n int) error {

@@ -41,7 +41,7 @@ func (t *Task) WriteTo(outputs []Output) {
 			topic:        spec.FullName(t.cfg.App),
 			out:          out,
 			hasWatermark: slices.ContainsFunc(spec.Feeds, t.Reads),
-			progress:     plan.OutputProgress{Watermark: plan.NoTime},
+			progress:     plan.OutputProgress{Watermark: plan.NoTime, Firm: plan.NoTime},
 		}
 		s.sticky = t.cfg.ID.Partition % s.out.Partitions()
 		if s.hasWatermark && !promised[s.topic] {
@@ -122,13 +122,13 @@ const (
 var _ plan.HandoverContext = taskContext{}
 
 // Promise implements plan.HandoverContext.
-func (c taskContext) Promise(sink int) (watermark int64, quiet bool) {
+func (c taskContext) Promise(sink int) plan.Handover {
 	t := c.t
 	s := &t.sinks[sink]
+	h := plan.Handover{Watermark: s.progress.Watermark, FirmLag: s.progress.Watermark - s.progress.Firm}
 	recentTraffic := t.records + t.emitted - s.trafficAtPreviousComplete
-	if recentTraffic > quietRecords || s.progress.Complete == 0 {
-		return s.progress.Watermark, false
+	if recentTraffic <= quietRecords && s.progress.Complete != 0 {
+		h.Quiet = t.cfg.WallTime()-s.progress.Complete <= quietMS+2*t.snapshots.pauseMS
 	}
-	sinceComplete := t.cfg.WallTime() - s.progress.Complete
-	return s.progress.Watermark, sinceComplete <= quietMS+2*t.snapshots.pauseMS
+	return h
 }

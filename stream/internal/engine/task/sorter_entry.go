@@ -55,7 +55,8 @@ func (e *entry) pack(dst []byte) []byte {
 	dst = varint.Append(dst, e.key.Offset, e.oldest.offset-e.key.Offset, varint.Bool(hasClock))
 	if hasClock {
 		before := &clock.before
-		dst = varint.Append(dst, clock.time, before.Time, before.Jump, before.Promise, before.Disorder, varint.Bool(before.Behind))
+		dst = varint.Append(dst, clock.time, before.Time, before.Jump, before.Promise, before.Disorder)
+		dst = varint.Append(dst, before.Firm<<1|varint.Bool(before.Behind))
 	}
 	dst = varint.Append(dst, varint.Bool(e.isBlock), e.blockID, int64(e.origin))
 	return plan.AppendContents(dst, &e.record[0])
@@ -80,7 +81,9 @@ func (e *entry) unpack(packed []byte) error {
 		clock.before.Jump = in.Int()
 		clock.before.Promise = in.Int()
 		clock.before.Disorder = in.Int()
-		clock.before.Behind = in.Int() != 0
+		firmAndBehind := in.Int()
+		clock.before.Firm = firmAndBehind >> 1
+		clock.before.Behind = firmAndBehind&1 != 0
 	}
 	e.isBlock = in.Int() != 0
 	e.blockID = in.Int()

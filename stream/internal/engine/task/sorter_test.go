@@ -28,7 +28,7 @@ func entryAt(offset, time int64) entry {
 	turn := plan.Turn{Time: time, Rank: 2, Partition: plan.HandedOver, Offset: offset % 5, Path: "path"[:offset%4]}
 	oldest := restartPoint{offset: offset}
 	if offset%11 != 0 {
-		before := watermark.Input{PartitionTime: watermark.NoRecords, Promise: offset, Disorder: 9, Behind: offset%2 == 0}
+		before := watermark.Input{PartitionTime: watermark.NoRecords, Promise: offset, Firm: offset%5 - 1, Disorder: 9, Behind: offset%2 == 0}
 		oldest.clock = restartClock{time: time, before: before}
 	}
 	return entry{key: checkpoint.SortKey{Turn: turn, Offset: offset}, oldest: oldest, record: [1]plan.Record{record}, origin: plan.Exempt}

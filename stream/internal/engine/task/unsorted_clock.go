@@ -19,6 +19,9 @@ type unsortedClock struct {
 	idle bool
 	// hasPromptWriters is the latest [plan.InputProgress.HasPromptWriters].
 	hasPromptWriters bool
+	apps             writingApps
+	// hasRead is set once this run has read a record, and hasHandovers once such a record has come from another app.
+	hasRead, hasHandovers bool
 	// believedUntil is a time that the previous run is known to have believed, because it has sorted records there.
 	believedUntil int64
 	// floor is the time to which idleness has advanced the watermark. It never affects turns.
@@ -41,6 +44,7 @@ func openUnsortedClock(p *partition, saved *checkpoint.Input) *unsortedClock {
 		time: watermark.Input{
 			PartitionTime: saved.Clock.Time,
 			Promise:       u.Promise,
+			Firm:          plan.NoTime,
 			Disorder:      u.DisorderMS,
 			Behind:        u.WriterBehind,
 		},
@@ -90,17 +94,19 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 		after.Disorder = c.disorderMS
 	}
 
-	// Ignore the writer's turn if this source derives a different event time than the writer did.
 	var handover *plan.Handover
-	if h, ok := plan.HandoverOf(r); ok && c.spec.TakesOver && eventTime == r.Timestamp {
+	if h, ok := c.handoverOf(r, eventTime); ok {
 		handover = &h
+		c.hasHandovers = true
 	}
+	c.hasRead = true
 	believes := func(time int64) bool { return c.believes(time, isNew) }
 	reading := after.Read(eventTime, r.Timestamp, c.spec.Guards, handover, believes)
 	c.noteTime(r, eventTime, c.latest(after.PartitionTime))
 	if reading.HandedOver && c.spec.Meets {
 		delayEarlyRecord(&reading, handover, r.Timestamp)
 	}
+	isOvertaken := c.excuseOvertaken(&reading)
 	if isNew {
 		c.idle = false
 		c.reportProblems(r, &reading)
@@ -108,13 +114,23 @@ func (c *unsortedClock) read(r *plan.Record, eventTime int64, isNew bool) (plan.
 
 	stamp := c.stampAt(reading.Time, r)
 	c.seen = max(c.seen, stamp.Time)
-	if handover != nil && handover.Exempt {
+	if isOvertaken {
+		stamp.Origin = overtaken
+	} else if handover != nil && handover.Exempt {
 		stamp.Origin = plan.Exempt
 	}
 	if reading.HandedOver {
 		stamp.Turn = plan.Turn{Time: stamp.Time, Rank: c.rank, Partition: plan.HandedOver, Path: string(handover.Order)}
 	}
 	return stamp, after
+}
+
+// handoverOf ignores the writer's turn if this source derives a different event time than the writer did.
+func (c *unsortedClock) handoverOf(r *plan.Record, eventTime int64) (plan.Handover, bool) {
+	if !c.spec.TakesOver || eventTime != r.Timestamp {
+		return plan.Handover{}, false
+	}
+	return plan.HandoverOf(r)
 }
 
 // believes reports whether a time that is months ahead of the partition's is taken for a real gap. A record that is read again
@@ -180,7 +196,10 @@ func (c *unsortedClock) watermarkAt(least, horizon int64) plan.Watermark {
 func (c *unsortedClock) observe(p *plan.InputProgress) bool {
 	expected := c.expectsStragglers()
 	c.hasPromptWriters = p.HasPromptWriters
-	changed := c.expectsStragglers() != expected
+	apps := appsIn(p)
+	advancesFirm := c.hasHandovers && apps == oneApp && c.apps != oneApp
+	c.apps = apps
+	changed := advancesFirm || c.expectsStragglers() != expected
 	if changed {
 		c.host.markDirty()
 	}

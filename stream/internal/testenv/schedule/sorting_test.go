@@ -227,22 +227,23 @@ func TestBrokenPromisesAreCounted(t *testing.T) {
 		return r
 	}
 	for name, c := range map[string]struct {
-		second  plan.Record
-		want    string
-		counted int
+		second plan.Record
+		want   string
+		// broken counts the records behind the writer's own promise.
+		broken, outOfOrder int
 	}{
-		"one writer":                             {handedOver(30, 10, 30), "15 20 30", 0},
-		"a second app, or one that is reset":     {handedOver(30, 25, 30), "20 15 30", 1},
-		"another producer":                       {at(30, "k", "30"), "20 30 15", 1},
-		"a header that is copied to a later one": {handedOver(12, 10, 30), "20 12 15", 1},
+		"one writer":                             {handedOver(30, 10, 30), "15 20 30", 0, 0},
+		"an app that is reset":                   {handedOver(30, 25, 30), "20 15 30", 1, 0},
+		"another producer":                       {at(30, "k", "30"), "20 30 15", 0, 1},
+		"a header that is copied to a later one": {handedOver(12, 10, 30), "20 12 15", 0, 1},
 	} {
 		in := schedule.Input{Records: map[string][][]plan.Record{"between": {{handedOver(20, 10, 20), c.second, handedOver(15, 10, 15)}}}}
 		o, err := schedule.Run(sorts(t), in, 0, schedule.Options{Calm: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := inOrder(o); got != c.want || o.BehindPromise != c.counted {
-			t.Errorf("%s: got %q and %d counted, want %q and %d", name, got, o.BehindPromise, c.want, c.counted)
+		if got := inOrder(o); got != c.want || o.BehindPromise != c.broken || o.OutOfOrder != c.outOfOrder {
+			t.Errorf("%s: got %q, with %d behind the promise and %d out of order, want %+v", name, got, o.BehindPromise, o.OutOfOrder, c)
 		}
 	}
 }
