@@ -15,6 +15,9 @@ type Progress struct {
 	Confirmed int64
 	// Snapshots counts the offset snapshots so far. Each snapshot starts after the previous one has finished.
 	Snapshots int64
+	// TakenAt is the wall time at which the last snapshot finished. FedUntil is the wall time for which the idleness of the [Feed] topics
+	// is proven: a feed may have hung since then.
+	TakenAt, FedUntil int64
 	// PauseMS is the longest expected wait for the next snapshot.
 	PauseMS int64
 	// ReplayEnded is set at the end of a replay. From then on, no partition becomes idle and no window closes by wall

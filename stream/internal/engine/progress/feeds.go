@@ -12,8 +12,8 @@ const FeedEnded = math.MaxInt64
 // behindAfterMS is how old a feed's time in [Snapshot.Fed] may be before the feed counts as behind. Even a healthy
 // feed lags by its polling interval plus a commit, which is a few hundred milliseconds.
 //
-// The limit decides how long an idle partition stays idle after its feed hangs. It doesn't affect record order, or
-// when a partition becomes idle: both use the feed's time directly.
+// The limit decides how long an idle partition stays idle after its feed hangs. It doesn't affect record order, when a
+// partition becomes idle, or how far watermarks advance without it: all of them use the feed's time directly.
 const behindAfterMS = 2000
 
 // fedUntil returns the wall time up to which the feeds and upstream apps have passed all of their input on to the given topics.
@@ -48,3 +48,39 @@ func (s *Snapshot) mayBeShared(input plan.Source) bool {
 // IsBehind reports whether a feed is down or has a backlog. fed is its entry in [Snapshot.Fed], and now is the wall
 // time in milliseconds.
 func IsBehind(fed, now int64) bool { return fed == 0 || fed < now-behindAfterMS }
+
+// idleFeedsUntil implements [plan.Progress.FedUntil]. A feed that is behind doesn't count, because its partitions aren't idle.
+//
+// Suppose that an idle feed hangs at 12:00:00, and a payment is made a moment later. The feed's partition stays idle until 12:00:02. But
+// watermarks may skip it only as far as the other inputs had come at 12:00:00, or they would close the payment's window.
+func (t *Tracker) idleFeedsUntil(s *Snapshot) int64 {
+	until := int64(FeedEnded)
+	if t.Ended {
+		return until
+	}
+	for i := range t.plan.Feeds {
+		topic := t.plan.Feeds[i].Topic
+		if fed := s.Fed[topic]; t.quiet[topic] != nil && !IsBehind(fed, s.Began) {
+			until = min(until, fed)
+		}
+	}
+	return until
+}
+
+// fedTime delays an event time until the feeds have looked for input after it was reached.
+type fedTime struct {
+	proven int64
+	// next was reached at the wall time nextAt.
+	next, nextAt int64
+}
+
+// observe takes the current event time, and returns the one that idle partitions may follow.
+func (f *fedTime) observe(time int64, p *plan.Progress) int64 {
+	switch {
+	case p.FedUntil == FeedEnded:
+		*f = fedTime{proven: time, next: time, nextAt: p.TakenAt}
+	case p.FedUntil >= min(f.nextAt, p.TakenAt): // the clock may have been set back
+		*f = fedTime{proven: f.next, next: time, nextAt: p.TakenAt}
+	}
+	return min(time, f.proven)
+}

@@ -70,6 +70,8 @@ type Tracker struct {
 	stragglers       missTracker
 	latestStragglers *plan.Misses
 	sorted           []plan.SortedShare
+	// followed delays [plan.InputProgress.Reached], by source.
+	followed []fedTime
 	// available is the wall time since which producers have been able to write all input, or 0 while they may be unable to.
 	available int64
 	last      int64 // when the last snapshot finished
@@ -139,6 +141,7 @@ func NewTracker(p *plan.Physical, app string, sub int, limits Limits) *Tracker {
 		}
 	}
 	t.followers = newFollowers(p, app, t.sub)
+	t.followed = make([]fedTime, len(t.sub.Sources))
 	t.written = map[string]*written{}
 	for _, s := range t.sub.Sources {
 		if s.Internal && s.Timed {
@@ -212,6 +215,8 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 	t.restartEmptyPartitions(snapshot)
 	inputs := make([]plan.InputProgress, len(t.sub.Sources))
 	copy(inputs, t.progress.Inputs)
+	t.progress.TakenAt = snapshot.Ended
+	t.progress.FedUntil = t.idleFeedsUntil(snapshot)
 	idle := idleness{t, snapshot, map[string]bool{}}
 	for i, s := range t.sub.Sources {
 		if !s.Timed {
@@ -237,6 +242,7 @@ func (t *Tracker) Observe(snapshot *Snapshot) plan.Progress {
 		if s.Follows && !slices.Contains(in.Idle, false) && t.followers.mayFollow(in.Reached, snapshot) {
 			in.Reached = max(in.Reached, in.Lead)
 		}
+		in.Reached = t.followed[i].observe(in.Reached, &t.progress)
 		if s.Internal {
 			in.Writers = t.written[topic].Writers
 		}

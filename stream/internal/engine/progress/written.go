@@ -23,8 +23,10 @@ type written struct {
 	handsOver  bool
 	complete   int64
 	completing rounds
-	// remembered holds each writer's watermark at the previous snapshot.
-	remembered []int64
+	// remembered holds each writer's watermark at an earlier snapshot, which finished at the wall time rememberedAt. That is the previous
+	// one, unless a feed hasn't looked for input since.
+	remembered   []int64
+	rememberedAt int64
 	// idle is set if all writers are idle. unapplied is set if some reader has yet to commit the topic's watermark.
 	idle, unapplied bool
 	// snapshot is the snapshot from which the other fields were last updated.
@@ -95,7 +97,7 @@ func (d idleness) writers(topic string) *written {
 		}
 		promised = append(promised, own[min(len(own), len(promised)):]...)
 	}
-	w.combine(promised, d.idleWriters(w, len(promised)))
+	w.combine(promised, d.idleWriters(w, len(promised)), &d.progress)
 	w.Firm = max(w.Firm, min(firm, w.Time))
 	if w.handsOver {
 		w.proveComplete(d.snapshot)
@@ -149,8 +151,8 @@ func (w *written) isIn(applied plan.Watermark) bool {
 }
 
 // combine advances the topic's watermark to the minimum over its writers. It skips idle writers, but only as far as
-// the other writers had advanced at the previous snapshot. watermark.Minimum.SkipIdle explains why.
-func (w *written) combine(writers []plan.Watermark, idle []bool) {
+// the other writers had advanced at an earlier snapshot. watermark.Minimum.SkipIdle explains why.
+func (w *written) combine(writers []plan.Watermark, idle []bool, p *plan.Progress) {
 	if len(writers) == 0 {
 		return
 	}
@@ -174,11 +176,18 @@ func (w *written) combine(writers []plan.Watermark, idle []bool) {
 	if all.Due != 0 {
 		active = min(active, all.Due-1)
 	}
-	all.Time = max(all.Time, active, w.Time)
+	maySkip := p.FedUntil >= min(w.rememberedAt, p.TakenAt) // the clock may have been set back
+	if maySkip {
+		all.Time = max(all.Time, active)
+		w.rememberedAt = p.TakenAt
+	}
+	all.Time = max(all.Time, w.Time)
 	w.Writers = plan.Writers{Watermark: all, Firm: w.Firm, Greatest: plan.NoTime, Slowest: -1}
 	w.idle = !slices.Contains(idle, false)
 	for i, writer := range writers {
-		w.remembered[i] = writer.Time
+		if maySkip {
+			w.remembered[i] = writer.Time
+		}
 		w.Greatest = max(w.Greatest, writer.Time)
 		if writer.Time >= w.Time && (w.Slowest < 0 || writer.Time < writers[w.Slowest].Time) {
 			w.Slowest = int32(i)

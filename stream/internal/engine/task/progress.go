@@ -19,6 +19,8 @@ type snapshots struct {
 	// coveredIdleStep is set if the last snapshot's end offsets included everything that the task had fetched when it
 	// last skipped idle partitions. The next snapshot is then recent enough to skip them again; see [Task.stepPastIdle].
 	coveredIdleStep bool
+	// coveredAt is the [plan.Progress.TakenAt] of that snapshot.
+	coveredAt int64
 	// punctuationFailed is set if work triggered by a snapshot has failed, see [Task.FailedAtIdleness].
 	punctuationFailed bool
 	ending            ending
@@ -100,8 +102,13 @@ func (t *Task) punctuateForSnapshot() error {
 //  2. Snapshot 7 has 40 as that topic's end. It is too old.
 //  3. Snapshot 8 has 50, so it covers the step. But it may have read the second topic's end before the load began.
 //  4. Snapshot 9 began after snapshot 8 had finished. If it shows the second topic as idle, the task takes the next step.
+//
+// If a feed writes the second topic, it must also have looked for input after snapshot 8.
 func (t *Task) stepPastIdle(p *plan.Progress) (moved bool) {
 	if t.snapshots.coveredIdleStep && t.coversIdleStep(p) {
+		if p.FedUntil < min(t.snapshots.coveredAt, p.TakenAt) { // the clock may have been set back
+			return false
+		}
 		for _, s := range t.merge.sources {
 			if s.followIfIdle(&p.Inputs[s.index]) {
 				moved = true
@@ -118,6 +125,7 @@ func (t *Task) stepPastIdle(p *plan.Progress) (moved bool) {
 		t.trackEnding(p, moved)
 	}
 	t.snapshots.coveredIdleStep = t.coversIdleStep(p)
+	t.snapshots.coveredAt = p.TakenAt
 	return moved
 }
 

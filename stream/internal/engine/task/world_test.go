@@ -45,6 +45,8 @@ type world struct {
 	now       int64
 	// present is the tasks' Config.Present. Set it before they start.
 	present func() int64
+	// fed returns the snapshots' Fed, if it is set.
+	fed func() map[string]int64
 	// deployment is nil before the first deploy.
 	deployment *plan.Deployment
 	// surprises counts the records that were out of order or found their window closed.
@@ -262,6 +264,9 @@ func (w *world) commit(p *process) {
 func (w *world) poll() {
 	for sub, tracker := range w.trackers {
 		snapshot := progress.NewSnapshot(w.now)
+		if w.fed != nil {
+			snapshot.Fed = w.fed()
+		}
 		for _, topic := range tracker.Topics() {
 			for n := range w.layout.Partitions[topic] {
 				o := w.committed[partition{topic, n}]
