@@ -36,8 +36,10 @@ func TestFindingsSurviveARestartAndEndWithTheirCause(t *testing.T) {
 		r.write("rows", 100, plain)
 		r.sleep(second)
 		r.write("in", 100, always(`{"amount":1,"cents":1}`))
-		r.within("all problems are ending", 30*second, func() bool {
-			return !slices.ContainsFunc(r.apps[0].Health().Problems, func(p report.Problem) bool { return !p.Ending })
+		// The first 100 records are older than the app, and their rows have come too late. Only a reset would repair that.
+		r.within("all findings are ending, and the missed rows are reported", 30*second, func() bool {
+			lasting := slices.DeleteFunc(r.apps[0].Health().Problems, func(p report.Problem) bool { return p.Ending })
+			return len(lasting) == 1 && lasting[0].Kind == "missed-rows" && lasting[0].Subject == "table"
 		})
 	})
 }
