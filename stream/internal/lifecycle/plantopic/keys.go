@@ -39,6 +39,8 @@ type keyNote struct {
 	keys.Note
 	key   string
 	bytes int
+	// unsent is the note's encoding until the note has been read back from the topic, and nil afterwards.
+	unsent []byte
 }
 
 // NewKeyNotes returns an app's KeyNotes. It doesn't ask the cluster yet.
@@ -118,29 +120,53 @@ func (k *KeyNotes) add(r *plan.Record) error {
 	return nil
 }
 
-// Append writes notes, and then catches up. If that fails, the notes still apply to this reader.
+// Append writes notes, if there are any, and catches up. If that fails, the notes still apply to this reader, and the next call
+// writes them again.
 func (k *KeyNotes) Append(ctx context.Context, notes []keys.Note, now time.Time) error {
-	var entries []entry
-	var local []keyNote
+	var added []keyNote
 	for _, note := range notes {
 		value, err := json.Marshal(note)
 		if err != nil {
 			return err
 		}
-		key := k.keyFor(note)
-		entries = append(entries, entry{key, value})
-		local = append(local, keyNote{Note: note, key: key})
+		added = append(added, keyNote{Note: note, key: k.keyFor(note), unsent: value})
 	}
-	k.notes = append(k.notes, local...) // add moves each of them to its place in the topic's order
+	var err error
+	if len(k.unsent()) > 0 { // a failed write may have arrived, and a second copy would change the order of the notes
+		err = k.CatchUp(ctx)
+	}
+	k.notes = append(k.notes, added...) // add moves each of them to its place in the topic's order
+	if err != nil {
+		return err
+	}
+	if err := k.send(ctx, now); err != nil {
+		return err
+	}
+	return k.CatchUp(ctx)
+}
+
+// unsent returns the notes that only this reader is known to have.
+func (k *KeyNotes) unsent() (entries []entry) {
+	for _, n := range k.notes {
+		if n.unsent != nil {
+			entries = append(entries, entry{n.key, n.unsent})
+		}
+	}
+	return entries
+}
+
+// send writes the unsent notes.
+func (k *KeyNotes) send(ctx context.Context, now time.Time) error {
+	entries := k.unsent()
+	if len(entries) == 0 {
+		return nil
+	}
 	name := plan.ManifestTopicName(k.app)
 	topics, err := k.client.Topics(ctx, name)
 	if err != nil || topics[name] == nil { // a write would wait for a deleted topic to appear
 		return err
 	}
-	if err := writeAll(ctx, k.client, k.app, entries, now); err != nil {
-		return err
-	}
-	return k.CatchUp(ctx)
+	return writeAll(ctx, k.client, k.app, entries, now)
 }
 
 // keyFor returns a new key, so that compaction can't replace a note with a later one. Only a partition's latest stray is kept,

@@ -221,7 +221,7 @@ func (g *group) learn(ctx context.Context, topic string, unknown []unknownKey) {
 
 // refresh writes notes, if there are any, and replaces the view.
 func (g *group) refresh(ctx context.Context, notes ...keys.Note) {
-	err := g.notes.exchange(ctx, patience, notes, func(all []keys.Note, skips plantopic.Skips) {
+	err := g.notes.exchange(ctx, notes, func(all []keys.Note, skips plantopic.Skips) {
 		g.view.Store(newView(g.currentView().rule.Group(), all, skips))
 	})
 	g.cfg.Wake()

@@ -19,7 +19,8 @@ const (
 	readsAtOnce = 16
 )
 
-// prepare makes sure that the view belongs to the topics as they are now.
+// prepare makes sure that the view belongs to the topics as they are now. The view appears only once the inputs' [keys.Start] notes
+// are stored. If a task committed without them, the next process would exempt all unread records from the check.
 func (g *group) prepare(ctx context.Context) error {
 	if err := g.preparing.Acquire(ctx, 1); err != nil {
 		return err
@@ -37,7 +38,7 @@ func (g *group) prepare(ctx context.Context) error {
 		return nil
 	}
 	var unbegun []keys.Input
-	err := g.notes.exchange(ctx, 0, nil, func(all []keys.Note, _ plantopic.Skips) { unbegun = topics.Unbegun(all) })
+	err := g.notes.insist(ctx, nil, func(all []keys.Note, _ plantopic.Skips) { unbegun = topics.Unbegun(all) })
 	if err != nil {
 		return err
 	}
@@ -45,7 +46,7 @@ func (g *group) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = g.notes.exchange(ctx, 0, keys.Begin(topics, unbegun, pasts), func(all []keys.Note, skips plantopic.Skips) {
+	err = g.notes.insist(ctx, keys.Begin(topics, unbegun, pasts), func(all []keys.Note, skips plantopic.Skips) {
 		g.change(func() {
 			g.view.Store(newView(topics, all, skips))
 			g.coverage = g.coverage.successor()
