@@ -134,6 +134,7 @@ func (a *App) addWork(work *symptom.Process) {
 	if s := a.rebuildStanding.Load(); s != nil {
 		work.Offsets.Topics = s.UpToCut(work.Offsets.Topics)
 	}
+	work.InputMayWait = work.InputMayWait || p.placement.AwaitsLongScan()
 	work.Sinks = p.sinks.Health()
 	for _, r := range p.runners {
 		id, trace := r.Busy()

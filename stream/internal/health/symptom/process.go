@@ -15,8 +15,9 @@ type Process struct {
 	Resting bool
 	// Paused is set if the program has paused the tasks.
 	Paused bool
-	// AwaitsProducers is set while input is expected to wait, because a leader has gone silent or an upstream app is behind.
-	AwaitsProducers bool
+	// InputMayWait is set while input is expected to wait: a leader has gone silent, an upstream app is behind, or the keys in a
+	// join's backlog are being checked.
+	InputMayWait bool
 	// DeployWait says why a deploy leaves this process without tasks, or is "".
 	DeployWait string
 	Tasks      []Task

@@ -262,7 +262,7 @@ func (s *Stalls) queuesOf(now time.Time, p *Process) []queue {
 		queues = append(queues, s.ofCalls(t)...)
 		queues = append(queues, s.ofWindows(t)...)
 		for _, in := range t.Standing.Inputs {
-			if offsets, known := p.Offsets.of(in.Topic, t.ID.Partition); known && current && !p.AwaitsProducers {
+			if offsets, known := p.Offsets.of(in.Topic, t.ID.Partition); known && current && !p.InputMayWait {
 				queues = append(queues, s.ofInput(t, in, offsets, p.Offsets.done(t), everything), s.ofTime(now, t, in, arrivals))
 			}
 		}

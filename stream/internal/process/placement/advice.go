@@ -13,7 +13,12 @@ import (
 func (g *group) explain(s *stop, edits []keys.Input) error {
 	in := s.rule.For(s.partition.Topic)
 	why := "contradicts the partitions of earlier keys"
-	if hash := s.rule.Hash(); hash != "" && !in.AllowsExceptions() {
+	caution := ""
+	hash := s.rule.Hash()
+	if s.fitsHash {
+		why = fmt.Sprintf("is where the hash %s puts it, but was in another partition before", hash)
+		caution = " (if the earlier record was the mistake, the key's next record will cause another stop)"
+	} else if hash != "" && !in.AllowsExceptions() {
 		why = fmt.Sprintf("isn't where the hash %s puts it among %d partitions", hash, in.Partitions)
 	}
 	harm := "split the key's state between two tasks"
@@ -42,6 +47,6 @@ func (g *group) explain(s *stop, edits []keys.Input) error {
 	}
 	skip := fmt.Sprintf("leat app skip %s %s %d %d-%[4]d", plan.ServingApp(g.cfg.App), in.Topic, s.partition.Partition, s.offset)
 	return fmt.Errorf("the %s has stopped before the record at %s@%d, whose key %s, which would %s: "+
-		"add topology.PartitionedBy(topology.OtherHash) to %s, and the app will %s; or give up this record with `%s`",
-		reader, s.partition, s.offset, why, harm, froms, outcome, skip)
+		"add topology.PartitionedBy(topology.OtherHash) to %s, and the app will %s; or give up this record with `%s`%s",
+		reader, s.partition, s.offset, why, harm, froms, outcome, skip, caution)
 }

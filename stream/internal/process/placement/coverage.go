@@ -10,7 +10,8 @@ import (
 // offsets has an offset for each of some partitions.
 type offsets map[client.Partition]int64
 
-// coverage tracks how far a join's partitions have been checked, and decides when its tasks must wait for that.
+// coverage tracks how far a join's partitions have been checked, and decides when its tasks must wait for that. The group's lock
+// covers all fields except due, which belongs to the group's goroutine.
 type coverage struct {
 	phase phase
 	// checked is the offset before which no record can be a stray. fetched is how far this process's tasks have read.
@@ -26,7 +27,8 @@ type coverage struct {
 
 	// failingSince is the time of the first scan that has failed since the last success, or zero.
 	failingSince time.Time
-	// hasGivenUp is set if scans have failed for too long. Tasks then don't wait for a scan until it has reached stuck.
+	// hasGivenUp is set if scans have failed for too long. Tasks then don't wait for a scan until it has reached stuck, which is
+	// one offset past the place where the failed scan ended in each incomplete partition.
 	hasGivenUp bool
 	stuck      offsets
 }

@@ -53,7 +53,9 @@ type group struct {
 	view atomic.Value
 	// isHeld caches whether the tasks must wait. It changes only under mu.
 	isHeld atomic.Bool
-	wake   chan struct{}
+	// scanBegan is nil unless a scan is running.
+	scanBegan atomic.Pointer[time.Time]
+	wake      chan struct{}
 
 	mu      sync.Mutex
 	readers int
@@ -122,12 +124,8 @@ func (g *group) change(f func()) {
 	}
 }
 
-// open counts a reader, and reports whether its input has several partitions.
-func (g *group) open(topic string) (_ keys.Input, isChecked bool) {
-	rule := g.currentView().rule.For(topic)
-	if rule == nil {
-		return keys.Input{}, false
-	}
+// open counts a reader that checks an input, or that needs a [clearance]. The group scans only while it has readers.
+func (g *group) open() {
 	g.change(func() {
 		g.readers++
 		if g.needsCoverage() {
@@ -135,7 +133,6 @@ func (g *group) open(topic string) (_ keys.Input, isChecked bool) {
 		}
 	})
 	wake.Up(g.wake)
-	return rule.Input, true
 }
 
 func (g *group) close() { g.change(func() { g.readers-- }) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/background"
 	"github.com/leatlog/leat/internal/kafka/client"
@@ -110,6 +111,11 @@ func (g *Guard) IsHeld(sub int) bool {
 	return slices.ContainsFunc(g.groups[sub], func(checked *group) bool { return checked.isHeld.Load() })
 }
 
+// AwaitsLongScan reports whether a join's tasks are waiting for the check of a large backlog. Their input isn't stuck then.
+func (g *Guard) AwaitsLongScan() bool {
+	return slices.ContainsFunc(g.all, func(checked *group) bool { return checked.awaitsLongScan(time.Now()) })
+}
+
 // Observe must be called after each snapshot, from one goroutine.
 func (g *Guard) Observe() {
 	for _, checked := range g.all {
@@ -137,15 +143,18 @@ func (g *Guard) Err() error {
 func (g *Guard) Open(p client.Partition) *Reader {
 	r := &Reader{guard: g, partition: p}
 	if checked := g.byTopic[p.Topic]; checked != nil {
-		if input, isChecked := checked.open(p.Topic); isChecked {
+		if rule := checked.currentView().rule.For(p.Topic); rule != nil {
 			r.group = checked
-			r.input = input
+			r.input = rule.Input
 		}
 	}
 	for _, checked := range g.all {
 		if checked.looksUp(p.Topic) && len(checked.currentView().rule.Group().Inputs) > 0 {
 			r.lookups = checked
 		}
+	}
+	if needed := r.neededGroup(); needed != nil {
+		needed.open()
 	}
 	return r
 }

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -111,9 +112,12 @@ func (r *Reader) drop(chunk *worker.Chunk, offsets []int64) {
 // Keeps reports whether the reader still needs the feed's last chunk.
 func (r *Reader) Keeps() bool { return r.kept != nil || r.uncleared != nil }
 
+// neededGroup returns the group that must work for the reader, or nil. A topic is in at most one group.
+func (r *Reader) neededGroup() *group { return cmp.Or(r.group, r.lookups) }
+
 // Close ends the reading.
 func (r *Reader) Close() {
-	if r.group != nil {
-		r.group.close()
+	if needed := r.neededGroup(); needed != nil {
+		needed.close()
 	}
 }

@@ -148,6 +148,8 @@ func (g *group) scan(ctx context.Context, c *coverage) {
 	g.change(func() { c.beginScan(len(g.ownTopics) > 0) })
 	topics := g.currentView().rule.Group()
 	since := time.Now()
+	g.scanBegan.Store(new(since))
+	defer g.scanBegan.Store(nil)
 	listing, cancel := context.WithTimeout(ctx, patience)
 	var ends, needed, gaps offsets
 	lookups, err := g.listLookups(listing) // first, so that ends includes their rows
@@ -180,6 +182,13 @@ func (g *group) scan(ctx context.Context, c *coverage) {
 	if hasGivenUp {
 		g.warn(ctx, err, "some of a join's input can't be read, so its other tasks continue although that input may have misplaced keys")
 	}
+}
+
+// awaitsLongScan reports whether the tasks are held, and the running scan has outlasted [patience]. Such a scan is making progress,
+// or it would have failed. Short scans don't count, because a stuck task causes one at every tick.
+func (g *group) awaitsLongScan(now time.Time) bool {
+	began := g.scanBegan.Load()
+	return began != nil && g.isHeld.Load() && now.Sub(*began) > patience
 }
 
 // noteScan saves a long scan's result for restarts and for other processes.

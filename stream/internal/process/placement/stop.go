@@ -28,6 +28,8 @@ type stop struct {
 	// key is the record's [keys.Sighting.Key].
 	key       uint64
 	timestamp int64
+	// fitsHash is set if the record is where the adopted hash puts it. Its key's earlier records then weren't.
+	fitsHash bool
 	// rule is the one that has refused the record.
 	rule *keys.Rule
 
@@ -51,6 +53,8 @@ func (s *stop) note() keys.Note {
 // stopAt holds the group's tasks until a stray is skipped, or turns out to be a heartbeat. v is the view that has found it.
 func (g *group) stopAt(v *view, p client.Partition, r *plan.Record) {
 	s := &stop{stray: stray{p, r.Offset}, key: keys.IDOf(r.Key), timestamp: r.Timestamp, rule: v.rule}
+	home, hasHash := v.rule.For(p.Topic).Home(r.Key)
+	s.fitsHash = hasHash && home == p.Partition
 	g.change(func() {
 		isCurrent := g.currentView().rule.Group().Equal(v.rule.Group())
 		if known := g.strays[p]; isCurrent && (known == nil || s.offset < known.offset) {
