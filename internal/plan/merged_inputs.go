@@ -34,7 +34,8 @@ func (p *Physical) MergedInputs(app string) (groups []MergedInputs) {
 			}
 		}
 		if inputs > 1 || repartitions > 0 {
-			upstream := slices.Concat(writers.upstream(sub.ID, isOrdered)...)
+			_, stages := writers.upstream(sub.ID, isOrdered)
+			upstream := slices.Concat(stages...)
 			groups = append(groups, MergedInputs{Topics: slices.DeleteFunc(upstream, isInternal), Repartitioned: repartitions > 0})
 		}
 	}

@@ -45,29 +45,51 @@ func (p *Physical) FlowOrder() (order []int) {
 // Upstream returns the full names of the topics whose records can reach sub-topology last, grouped by the sub-topology
 // that reads them. The groups run from upstream to downstream. through selects which of last's own sources to follow.
 func (p *Physical) Upstream(app string, last int, through func(Source) bool) (stages [][]string) {
-	return p.writersOfTopics(app, false).upstream(last, through)
+	_, stages = p.writersOfTopics(app, false).upstream(last, through)
+	return stages
 }
 
 // BeforeClock returns the stages that earlier input must pass before it has reached a sub-topology. Unlike
 // [Physical.Upstream], it omits the sub-topology's own stage, and also follows the topics of permanent stores, such as an
 // entity's events.
 //
-// A cycle has no first stage. A record can pass its n sub-topologies in any order, so there are n stages, each with all
-// topics. The record has then been once around the cycle. Further laps aren't waited for, because they might never end.
-func (p *Physical) BeforeClock(app string, sub int) [][]string {
-	stages := p.writersOfTopics(app, true).upstream(sub, func(Source) bool { return true })
-	topics := slices.Concat(stages...)
-	inputs := p.inputs()
-	mayLoop := slices.ContainsFunc(topics, func(topic string) bool { return inputs[topic] != nil && inputs[topic].Feedback })
-	for _, e := range p.Entities { // every entity writes its own commands topic, but most only send themselves ticks and call results
-		if slices.Equal(topics, []string{entityinfo.Commands.Of(e.Name)}) {
-			mayLoop = slices.ContainsFunc(e.Types, func(t entityinfo.Type) bool { return t.From == e.Name })
+// A cycle has no first stage. If n sub-topologies are in a cycle or downstream of one, a record can pass them in any order. So they
+// form n stages, each with all of their topics. The record has then been once around the cycle. Further laps aren't waited for,
+// because they might never end. The stages upstream of the cycle occur only once, because each repetition would add their lag again.
+func (p *Physical) BeforeClock(app string, sub int) (stages [][]string) {
+	writers := p.writersOfTopics(app, true)
+	order, topics := writers.upstream(sub, func(Source) bool { return true })
+	isPassed := map[int]bool{}
+	var looping []string
+	for i, id := range order {
+		isPending := func(writer int) bool {
+			if writer == id {
+				return !p.isEntityWithoutLoop(topics[i])
+			}
+			return !isPassed[writer]
+		}
+		if slices.ContainsFunc(topics[i], func(topic string) bool { return slices.ContainsFunc(writers.of[topic], isPending) }) {
+			looping = append(looping, topics[i]...)
+			continue
+		}
+		isPassed[id] = true
+		stages = append(stages, topics[i])
+	}
+	if isPassed[sub] {
+		return stages[:len(stages)-1]
+	}
+	return append(stages, slices.Repeat([][]string{looping}, len(order)-len(stages))...)
+}
+
+// isEntityWithoutLoop reports whether a stage is an entity that doesn't send commands or events to its own keys. Every entity
+// writes its own commands topic, but most only send themselves ticks and call results.
+func (p *Physical) isEntityWithoutLoop(stage []string) bool {
+	for _, e := range p.Entities {
+		if slices.Equal(stage, []string{entityinfo.Commands.Of(e.Name)}) {
+			return !slices.ContainsFunc(e.Types, func(t entityinfo.Type) bool { return t.From == e.Name })
 		}
 	}
-	if mayLoop {
-		return slices.Repeat([][]string{topics}, len(stages))
-	}
-	return stages[:len(stages)-1]
+	return false
 }
 
 // topicWriters indexes the sub-topologies of a plan by the full names of the topics that they write.
@@ -93,7 +115,8 @@ func (p *Physical) writersOfTopics(app string, viaStores bool) topicWriters {
 	return w
 }
 
-func (w topicWriters) upstream(last int, through func(Source) bool) (stages [][]string) {
+// upstream returns the stages as [Physical.Upstream] does, and each stage's sub-topology.
+func (w topicWriters) upstream(last int, through func(Source) bool) (subs []int, stages [][]string) {
 	seen := make([]bool, len(w.p.SubTopologies))
 	var visit func(id int)
 	visit = func(id int) {
@@ -113,8 +136,9 @@ func (w topicWriters) upstream(last int, through func(Source) bool) (stages [][]
 				visit(writer)
 			}
 		}
+		subs = append(subs, id)
 		stages = append(stages, topics)
 	}
 	visit(last)
-	return stages
+	return subs, stages
 }

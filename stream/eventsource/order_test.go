@@ -404,20 +404,69 @@ func TestDeadlineDownstreamOfALateCommandTakesEffect(t *testing.T) {
 	}
 }
 
-// A single stream that keeps its keys writes no internal topic, but the entity must still wait for its timers.
+// The delayed stream writes no internal topic, but the entity must still wait for its timers.
 func TestTimeoutWaitsForADelayedCommand(t *testing.T) {
-	orders := newDiary(nil)
-	top := topology.New()
-	eventsource.Add(top, orders)
-	settled := func(r *topology.Record[string, string]) time.Time { return r.Time.Add(30 * time.Second) }
-	top.From(paidTopic).Delay("settled", settled, topology.WallClock(0)).MapValues(func(id string) eventsource.Command {
-		return eventsource.Command{ID: id, Data: Do{Text: id, Cancel: "expired"}}
-	}).To(orders.Commands())
-	d := diaryIn(t, top, orders)
-	d.do("a", Do{Text: "set", Set: waits{"expired": time.Minute}})
-	d.Input(paidTopic).Send("a", "paid", d.Now())
-	d.Commit()
-	d.Input(paidTopic).Send("b", "unrelated", d.Now()) // holds back the clocks until it is committed
-	d.Advance(time.Hour)
-	d.expectByKey("map[a:[set paid] b:[unrelated]]")
+	for _, path := range []string{"directly", "through a topic"} {
+		t.Run(path, func(t *testing.T) {
+			orders := newDiary(nil)
+			top := topology.New()
+			eventsource.Add(top, orders)
+			settled := func(r *topology.Record[string, string]) time.Time { return r.Time.Add(30 * time.Second) }
+			payments := top.From(paidTopic).Delay("settled", settled, topology.WallClock(2*time.Hour))
+			if path != "directly" {
+				between := topology.NewTopic("between", serde.String, serde.String)
+				payments.To(between)
+				payments = top.From(between)
+			}
+			payments.MapValues(func(id string) eventsource.Command {
+				return eventsource.Command{ID: id, Data: Do{Text: id, Cancel: "expired"}}
+			}).To(orders.Commands())
+			d := diaryIn(t, top, orders)
+			d.do("a", Do{Text: "set", Set: waits{"expired": time.Minute}})
+			d.Input(paidTopic).Send("a", "paid", d.Now())
+			d.Commit()
+			d.Advance(time.Hour) // both deadlines pass, but the delay's idle time doesn't
+			d.expectByKey("map[a:[set]]")
+			d.Advance(3 * time.Hour)
+			d.expectByKey("map[a:[paid]]")
+		})
+	}
+}
+
+// A stream always commits its records five seconds after they arrive, as it does if its lookups miss. That lag must delay the
+// timeouts only once, even if the entity is in a loop with a saga.
+func TestSlowStreamDelaysTimeoutsByItsLag(t *testing.T) {
+	const lag, seconds = 5, 60
+	for _, hasSaga := range []bool{false, true} {
+		orders := newDiary(nil)
+		entities := []eventsource.AnyEntity{orders}
+		if hasSaga {
+			entities = append(entities, watcher(orders, "nothing", new(bool)).Sends[Do](orders))
+		}
+		top := topology.New()
+		eventsource.Add(top, entities...)
+		commandsFrom(top.From(paidTopic)).To(orders.Commands())
+		built, err := top.Build()
+		if err != nil {
+			t.Fatal(err)
+		}
+		p := plan.Open(built).For("app")
+		sub := slices.IndexFunc(p.SubTopologies, func(s plan.SubTopology) bool { return s.Sources[0].Name == orders.Commands().Name })
+		tracker := progress.NewTracker(p, "app", sub, progress.Limits{})
+		var proven int64
+		for now := int64(lag); now <= seconds; now++ {
+			snapshot := progress.NewSnapshot(now * 1000)
+			for _, topic := range tracker.Topics() {
+				if topic == paidTopic.Name {
+					snapshot.Add(topic, now-lag, checkpoint.Initial(), now)
+				} else {
+					snapshot.Add(topic, 0, checkpoint.Initial(), 0)
+				}
+			}
+			proven = tracker.Observe(snapshot).Clock.Proven
+		}
+		if behind := seconds*1000 - proven; behind != lag*1000 {
+			t.Errorf("with a saga: %v: the clock is %d ms behind, want %d s", hasSaga, behind, lag)
+		}
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/plan"
-	"github.com/leatlog/leat/internal/plan/entityinfo"
 	"github.com/leatlog/leat/stream/internal/engine/checkpoint"
 )
 
@@ -59,13 +58,9 @@ func (t *Task) heldDue() int64 {
 	return 0
 }
 
-// clockDue returns the wall time of the earliest timer on the clock for which downstream tasks may have to wait, or 0.
+// clockDue returns the wall time of the earliest timer on the clock, or 0. [plan.Physical.BeforeClock] decides which tasks wait for it.
 func (t *Task) clockDue() int64 {
-	staysInApp := func(s plan.Sink) bool {
-		_, isCommands := entityinfo.Commands.Entity(s.Name)
-		return s.Internal || isCommands
-	}
-	if t.processor != nil && slices.ContainsFunc(t.cfg.Sub.Sinks, staysInApp) {
+	if t.processor != nil && t.cfg.Sub.ReadsClock() {
 		return t.processor.ClockDue()
 	}
 	return 0
