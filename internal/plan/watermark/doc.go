@@ -117,9 +117,9 @@
 //
 // At the end of the input, partitions become idle without waiting for the idle time, see [plan.Progress.Ended].
 //
-// The 100 ms allowance, the idle time and the wait after a leader's failure (progress.Failovers) are the only ways in
-// which wall time enters this mechanism. A record that arrives too late for them is counted, as out of order or
-// as [plan.DropClosed].
+// Wall time limits these waits: the 100 ms allowance and its extensions ([plan.Misses]), the idle time, and the wait after a
+// leader's failure (progress.Failovers). A record that arrives too late for them is counted, as out of order or
+// as [plan.DropClosed]. The clock also helps to judge a large step into the future, see input_step.go in package task.
 //
 // # Added partitions
 //

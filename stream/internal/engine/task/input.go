@@ -76,7 +76,7 @@ type orderedInput interface {
 	// one's order.
 	canBatch() bool
 	// turnInModel returns the turn that decides whether the head counts as out of order, or false before peek has
-	// computed it. It differs from peek's result only if the head's event time jumps far ahead; see [topicInput].
+	// computed it. It is the turn that peek has returned for the head.
 	turnInModel() (plan.Turn, bool)
 	// turnOf returns the turn that stamp will give to a record, without advancing any time.
 	turnOf(r *plan.Record, eventTime int64) plan.Turn

@@ -15,8 +15,8 @@ import (
 // A topic that gets a record every hour must not wait for the next one, so the record runs at its own time. The watermark stays
 // behind until the next record confirms the step, or until the partition is idle.
 //
-// Only a record that is ahead of the wall clock waits a few seconds for its successors, because it can't be right. The clock has
-// no say once those records are there.
+// Only a record that is ahead of the wall clock waits a few seconds for its successors, because it can't be right. If the next
+// record confirms the step, the clock has no say. Otherwise that one record is enough to show that the producer's clock is wrong.
 
 const (
 	// successorWaitMS is how long a record that is ahead of the clock waits for the records that follow it.
