@@ -16,7 +16,7 @@ type Progress struct {
 	// Snapshots counts the offset snapshots so far. Each snapshot starts after the previous one has finished.
 	Snapshots int64
 	// TakenAt is the wall time at which the last snapshot finished. FedUntil is the wall time for which the idleness of the [Feed] topics
-	// is proven: a feed may have hung since then.
+	// and of other apps' outputs is proven: their writers may have hung since then, or may lag.
 	TakenAt, FedUntil int64
 	// PauseMS is the longest expected wait for the next snapshot.
 	PauseMS int64

@@ -2,6 +2,7 @@ package progress
 
 import (
 	"math"
+	"slices"
 
 	"github.com/leatlog/leat/internal/plan"
 )
@@ -33,10 +34,10 @@ func (s *Snapshot) fedUntil(stages ...[]string) int64 {
 	return until
 }
 
-// feedIsBehind reports whether a topic has a feed or an upstream app that is down or has a backlog.
+// feedIsBehind reports whether a topic has a feed that is down or has a backlog.
 func (s *Snapshot) feedIsBehind(topic string) bool {
 	fed, hasFeed := s.Fed[topic]
-	return (hasFeed && IsBehind(fed, s.Began)) || s.Supplied[topic].Behind
+	return hasFeed && IsBehind(fed, s.Began)
 }
 
 // mayBeShared implements [plan.InputProgress.MayBeShared]. The reader itself can be one of the writers.
@@ -53,6 +54,9 @@ func IsBehind(fed, now int64) bool { return fed == 0 || fed < now-behindAfterMS 
 //
 // Suppose that an idle feed hangs at 12:00:00, and a payment is made a moment later. The feed's partition stays idle until 12:00:02. But
 // watermarks may skip it only as far as the other inputs had come at 12:00:00, or they would close the payment's window.
+//
+// An upstream app counts however far it lags, and its idle partitions stay idle. A healthy app may always lag by a minute, and an unused
+// partition of its output must not hold back the reader's windows forever.
 func (t *Tracker) idleFeedsUntil(s *Snapshot) int64 {
 	until := int64(FeedEnded)
 	if t.Ended {
@@ -64,10 +68,16 @@ func (t *Tracker) idleFeedsUntil(s *Snapshot) int64 {
 			until = min(until, fed)
 		}
 	}
+	for topic, supply := range s.Supplied {
+		mayBeIdle := func(q quiet) bool { return q.since < supply.Until }
+		if slices.ContainsFunc(t.quiet[topic], mayBeIdle) {
+			until = min(until, supply.Until)
+		}
+	}
 	return until
 }
 
-// fedTime delays an event time until the feeds have looked for input after it was reached.
+// fedTime delays an event time until the feeds and upstream apps have looked for input after it was reached.
 type fedTime struct {
 	proven int64
 	// next was reached at the wall time nextAt.

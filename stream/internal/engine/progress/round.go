@@ -20,9 +20,9 @@ type round struct {
 	until int64
 	// clocked has the source topics of each sub-topology whose pending timers limit until, see [round.stayBeforeTimers].
 	clocked [][]string
-	// Only proofs of order use first and withheld. first is the snapshot whose records wait for the proof. withheld holds
-	// each repartition topic's watermark, merged over all snapshots that have served as targets.
-	first    *Snapshot
+	// first is the snapshot at which a proof of order, or a round through an upstream app, began.
+	first *Snapshot
+	// withheld holds each repartition topic's watermark, merged over all snapshots that have served as targets. Only proofs of order use it.
 	withheld map[string]plan.Watermark
 	// misses says which lookups had waited long enough when a proof of order got its first targets. stragglers says the same
 	// about the wait for stragglers.

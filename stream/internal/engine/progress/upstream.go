@@ -13,8 +13,6 @@ const (
 	UpstreamPatience = 5 * time.Minute
 	// retiredAfter is how long an upstream app must have been stopped before its unread input is no longer the reader's problem.
 	retiredAfter = 24 * time.Hour
-	// calmMS is how long a lagging app's topic may be idle between two backlogs. It spans two snapshots at the slowest pace.
-	calmMS = int64(2 * LagInterval / time.Millisecond)
 )
 
 // Upstream decides how far other Leat apps have fed a reader's input topics.
@@ -38,8 +36,6 @@ type Upstream struct {
 type Supply struct {
 	// Until is a wall time. The results of all input that the apps had at that time are in the topic.
 	Until int64
-	// Behind is set while the apps work through a backlog. The topic's partitions aren't idle then, even if they were before.
-	Behind bool
 	// IsPrompt is set if the apps hold nothing back, so that all further records will come from input after Until.
 	IsPrompt bool
 	// IsShared is set if there may be several such apps. One app's watermarks then say nothing about the topic.
@@ -155,13 +151,21 @@ func (u *Upstream) StalledFor(app string) (longest time.Duration) {
 	return longest
 }
 
-// Waits returns the outputs that were lacking records when their apps were last observed.
+// Waits returns the outputs that were lacking records when their apps were last observed. A table that an app only looks up counts
+// while that app is behind too.
 func (u *Upstream) Waits() (waits []UpstreamWait) {
-	for _, l := range u.links {
+	awaited := slices.Clone(u.inputs)
+	for _, l := range slices.Backward(u.links) {
+		if !slices.Contains(awaited, l.output) {
+			continue
+		}
+		awaited = append(awaited, slices.Concat(l.stages...)...)
 		if l.wait != nil {
+			awaited = append(awaited, l.topics...)
 			waits = append(waits, *l.wait)
 		}
 	}
+	slices.Reverse(waits)
 	return waits
 }
 
@@ -170,13 +174,12 @@ func supplied(s *Snapshot, links []*link) *Snapshot {
 	held := *s
 	held.Supplied = map[string]Supply{}
 	for _, l := range links {
-		supply := Supply{Until: l.until, Behind: l.backlog.exists, IsPrompt: l.isPrompt}
+		supply := Supply{Until: l.until, IsPrompt: l.isPrompt}
 		if l.isAbandoned { // an app that holds records back may only seem stalled, so the reader's idle time still applies
 			supply = Supply{Until: FeedEnded, IsPrompt: !l.isDelayed}
 		}
 		if other, isShared := held.Supplied[l.output]; isShared {
-			supply = Supply{Until: min(supply.Until, other.Until), Behind: supply.Behind || other.Behind, IsPrompt: supply.IsPrompt && other.IsPrompt}
-			supply.IsShared = true
+			supply = Supply{Until: min(supply.Until, other.Until), IsPrompt: supply.IsPrompt && other.IsPrompt, IsShared: true}
 		}
 		held.Supplied[l.output] = supply
 	}
@@ -206,7 +209,6 @@ type link struct {
 	stall *UpstreamStall
 	// isAbandoned is set while the reader doesn't wait for the app.
 	isAbandoned bool
-	backlog     backlog
 	sorting     sorting
 	// wait is nil unless the app is noticeably behind.
 	wait *UpstreamWait
@@ -221,7 +223,6 @@ func (l *link) observe(s *Snapshot, life UpstreamLife, now, patienceMS int64) {
 		*l = link{route: l.route, progressAt: now}
 	}
 	l.observedAt = now
-	before := l.until
 	if s != nil {
 		l.advance(s, now)
 		if l.stall == nil && now-l.progressAt >= patienceMS/stallsPerPatience {
@@ -249,7 +250,6 @@ func (l *link) observe(s *Snapshot, life UpstreamLife, now, patienceMS int64) {
 	if wait.GivenUp || (mayHaveInput && now-wait.Since > behindAfterMS) {
 		l.wait = &wait
 	}
-	l.backlog.observe(before, l.until, now)
 }
 
 // advance applies a snapshot to the rounds, and notes whether the app has made progress.
@@ -271,7 +271,7 @@ func (l *link) advance(s *Snapshot, now int64) {
 	oldest := l.rounds[0]
 	done := workDoneIn(oldest, s, l.topics)
 	switch {
-	case isHeldUp(oldest, fed, s.Began), l.sorting.excuses(oldest, s.Began): // the app isn't to blame, and that wait has its own limit
+	case isHeldUp(oldest, s.fedUntil(l.topics), s.Began), l.sorting.excuses(oldest, s.Began): // the app isn't to blame, and that wait has its own limit
 		l.progressAt = now
 		l.stall = nil
 	case l.stall != nil && l.stall.lastsIn(s):
@@ -322,33 +322,6 @@ func workDoneIn(r *round, s *Snapshot, topics []string) workDone {
 		}
 	}
 	return done
-}
-
-// backlog decides [Supply.Behind].
-//
-// A feed is behind whenever it lags by two seconds. But a healthy app may always lag by more, for example because it commits every five
-// seconds, and an unused partition of its output would then hold back the reader's windows forever. So a backlog ends once the app has
-// processed the input that it had when it got going. The next backlog can begin only after a pause, in which the windows close.
-type backlog struct {
-	exists bool
-	// goal is the wall time that ends the backlog, or 0 until the app gets going.
-	goal int64
-	// calmUntil is the wall time before which no backlog begins.
-	calmUntil int64
-}
-
-// observe takes the previous and the current [Supply.Until].
-func (b *backlog) observe(before, until, now int64) {
-	switch {
-	case !IsBehind(until, now):
-		*b = backlog{}
-	case !b.exists:
-		b.exists = now >= b.calmUntil
-	case b.goal == 0 && until > before:
-		b.goal = now
-	case b.goal != 0 && until >= b.goal:
-		*b = backlog{calmUntil: now + calmMS}
-	}
 }
 
 // FailoversOf returns the failovers of an upstream app's inputs. While that app waits for its producers, its readers must wait too.

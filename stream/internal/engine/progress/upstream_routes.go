@@ -115,7 +115,8 @@ type UpstreamApp struct {
 	Delayed map[string]bool
 }
 
-// FindUpstream returns the apps that feed some of a reader's input topics. An app comes after the apps that feed it.
+// FindUpstream returns the apps that feed some of a reader's input topics. An app comes after the apps that feed it. That includes
+// the writers of the tables that it looks up, because it may be waiting for them.
 //
 // It doesn't follow a topic whose reader also feeds its writer, however indirectly, because the two would wait for each other. That
 // goes by apps rather than by records: inputs that share a task can hold each other up even if no record ever loops.
@@ -153,7 +154,7 @@ func FindUpstream(reader Routes, topics []string, others []Routes) (found []Upst
 					stages[writer] = map[string][][]string{}
 				}
 				stages[writer][topic] = all[writer].stages(topic)
-				follow(writer, all[writer].inputsAmong(slices.Concat(stages[writer][topic]...)))
+				follow(writer, all[writer].inputsAmong(all[writer].asUpstream(stages[writer]).Topics))
 			}
 		}
 	}

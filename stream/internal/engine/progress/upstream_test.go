@@ -109,8 +109,6 @@ func (w *upstreamWorld) run(d time.Duration) int64 {
 	return w.now
 }
 
-func (w *upstreamWorld) isBehind() bool { return w.Hold(NewSnapshot(w.now)).feedIsBehind("cities") }
-
 // expect checks how far the topic cities is fed, and what health says about the apps.
 func (w *upstreamWorld) expect(t *testing.T, fedUntil int64, waits ...string) {
 	t.Helper()
@@ -135,8 +133,8 @@ func TestUpstreamIsAwaitedOnlyForEarlierInput(t *testing.T) {
 	w.topics["signups"][0].Committed = 1
 	w.run(time.Second)
 	w.expect(t, sawFirst, "awaits crm")
-	if !w.isBehind() || !w.HasFed(sawFirst) || w.HasFed(sawFirst+1) {
-		t.Error("the second sign-up must hold back idleness and the end of the input")
+	if !w.HasFed(sawFirst) || w.HasFed(sawFirst+1) {
+		t.Error("the second sign-up must hold back the end of the input")
 	}
 	w.topics["signups"][0].Committed = 2
 	w.expect(t, w.run(time.Second))
@@ -156,9 +154,6 @@ func TestUpstreamWithoutProgressIsGivenUp(t *testing.T) {
 	}
 	gaveUp := w.run(time.Second)
 	w.expect(t, gaveUp, "gave up crm")
-	if w.isBehind() {
-		t.Error("the topic still can't become idle")
-	}
 	w.topics["signups"][0].Committed = 2
 	w.run(time.Minute)
 	w.expect(t, gaveUp, "awaits crm")
@@ -257,21 +252,38 @@ func TestChainOfUpstreamApps(t *testing.T) {
 	w.expect(t, w.run(time.Second), "gave up web")
 }
 
-func TestUpstreamThatAlwaysLagsLetsPartitionsBecomeIdle(t *testing.T) {
+func TestUpstreamThatAlwaysLagsIsAwaitedForItsLag(t *testing.T) {
 	const lag = 5
 	w := newUpstreamWorld()
-	behindFor := 0
 	for second := range int64(600) {
 		w.topics["signups"][0] = Partition{End: second + lag, Committed: second}
 		w.run(time.Second)
-		behindFor++
-		if !w.isBehind() {
-			behindFor = 0
-		}
-		if behindFor > 3*lag || !w.HasFed(w.now-(lag+1)*1000) {
-			t.Fatalf("after %d s, the topic has been behind for %d s, with %+v", second, behindFor, w.Waits())
+		if !w.HasFed(w.now - (lag+1)*1000) {
+			t.Fatalf("after %d s, the reader waits for %+v", second, w.Waits())
 		}
 	}
+}
+
+func TestUpstreamThatWaitsForItsTableIsNotStalled(t *testing.T) {
+	w := newUpstreamWorld()
+	w.apps = FindUpstream(routes("shop", "cities>parcels"), []string{"cities"}, []Routes{routes("crm", "signups>cities", "zips?>cities"), routes("web", "forms>zips")})
+	w.restartReader()
+	replay := func() {
+		for range 10 {
+			w.topics["forms"][0].Committed++
+			w.run(time.Minute)
+		}
+	}
+	w.topics["forms"][0].End = 21
+	replay()
+	caughtUp := w.now
+	w.expect(t, caughtUp) // crm has no sign-up to look up
+	w.topics["signups"][0].End = 1
+	replay()
+	w.expect(t, caughtUp, "awaits web", "awaits crm")
+	w.topics["forms"][0].Committed++
+	w.topics["signups"][0].Committed++
+	w.expect(t, w.run(time.Second))
 }
 
 func TestUpstreamIsPromptOnlyIfItsWriterIs(t *testing.T) {
@@ -342,5 +354,32 @@ func TestUpstreamsRecordFromAFastClockIsNotAwaited(t *testing.T) {
 		if !w.HasFed(w.now-10_000) || (second >= 4 && w.HasFed(w.now-4000)) {
 			t.Fatalf("after %d s, the reader waits for %+v", second, w.Waits())
 		}
+	}
+}
+
+func TestUpstreamThatSortsAfterARepartition(t *testing.T) {
+	w := newUpstreamWorld()
+	w.apps = FindUpstream(routes("shop", "cities>parcels"), []string{"cities"}, []Routes{routes("crm", "signups>crm-r", "crm-r>cities")})
+	w.restartReader()
+	caughtUp := w.now
+	const boundMS = 10 * 60 * 1000
+	for minute := range int64(30) { // the first record is from a fast clock, and never leaves
+		end := 2 + minute
+		input := Partition{Committed: end, End: end}
+		input.Checkpoint.Input.Unsorted = &checkpoint.Unsorted{DisorderMS: boundMS, NextDisorderMS: boundMS}
+		sorter := &checkpoint.Sorter{ReadUntil: end, Released: &checkpoint.SortKey{}}
+		sorter.Released.Turn.Time = w.now - boundMS
+		w.topics["signups"][0] = input
+		w.topics["crm-r"] = []Partition{{End: end, Checkpoint: checkpoint.Checkpoint{Input: checkpoint.Input{Sorter: sorter}}}}
+		w.run(time.Minute)
+		if minute < 10 {
+			w.expect(t, caughtUp, "awaits crm")
+		}
+		if wait := w.Waits()[0]; wait.GivenUp || wait.Overdue {
+			t.Fatalf("after %d minutes, the reader reports %+v", minute, wait)
+		}
+	}
+	if !w.HasFed(caughtUp+1) || w.HasFed(w.now-boundMS) {
+		t.Errorf("the reader must wait for the bound, but not for the fast clock: %+v", w.Waits())
 	}
 }

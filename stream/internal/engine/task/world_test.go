@@ -45,8 +45,9 @@ type world struct {
 	now       int64
 	// present is the tasks' Config.Present. Set it before they start.
 	present func() int64
-	// fed returns the snapshots' Fed, if it is set.
-	fed func() map[string]int64
+	// fed and supplied return the snapshots' Fed and Supplied, if they are set.
+	fed      func() map[string]int64
+	supplied func() map[string]progress.Supply
 	// deployment is nil before the first deploy.
 	deployment *plan.Deployment
 	// surprises counts the records that were out of order or found their window closed.
@@ -266,6 +267,9 @@ func (w *world) poll() {
 		snapshot := progress.NewSnapshot(w.now)
 		if w.fed != nil {
 			snapshot.Fed = w.fed()
+		}
+		if w.supplied != nil {
+			snapshot.Supplied = w.supplied()
 		}
 		for _, topic := range tracker.Topics() {
 			for n := range w.layout.Partitions[topic] {

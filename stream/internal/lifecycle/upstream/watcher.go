@@ -86,7 +86,7 @@ func (w *Watcher) Hold(s *progress.Snapshot) *progress.Snapshot {
 	held := w.upstream.Hold(s)
 	if w.isInDoubt() {
 		for _, topic := range w.cfg.Inputs {
-			held.Supplied[topic] = progress.Supply{Behind: true, IsShared: true}
+			held.Supplied[topic] = progress.Supply{IsShared: true}
 		}
 	}
 	return held
