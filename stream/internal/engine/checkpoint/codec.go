@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -14,7 +15,7 @@ import (
 
 // MaxSize is the limit for an encoded checkpoint, in bytes. It is Kafka's default for offset.metadata.max.bytes.
 //
-// No part of a checkpoint grows with the number of partitions or tasks. Its lists grow with the stores and outputs of
+// No part of a checkpoint grows with the number of partitions or tasks. Its lists grow with the stores, outputs and table topics of
 // one sub-topology, and TestWorstCaseFits shows how many of those are certain to fit.
 const MaxSize = 4096
 
@@ -47,13 +48,15 @@ func (c Checkpoint) Encode() (string, error) {
 	switch t := c.Timeline; {
 	case len(metadata) <= MaxSize:
 		return metadata, nil
+	case slices.ContainsFunc(c.Task.Promises, Promise.isOfWatch): // no result depends on it
+		c.Task.Promises = slices.DeleteFunc(slices.Clone(c.Task.Promises), Promise.isOfWatch)
 	case len(t.Points)+len(t.Former) > 1 || len(t.Ahead) > 1:
 		c.Timeline = t.shortest()
 		c.Provenance.LostUntil = 0 // the timeline includes it
 	case len(c.Input.Failures) > fewestSpans:
 		c.Input.Failures = c.Input.Failures.mergedTo(fewestSpans)
-	case c.Task.Promises.hasMisses():
-		c.Task.Promises = c.Task.Promises.withoutMisses()
+	case slices.ContainsFunc(c.Task.Promises, Promise.isOfMisses):
+		c.Task.Promises = c.Task.Promises.withFewerMisses()
 	case t.Ahead != nil: // the last resort before the task has to stop
 		c.Timeline.Ahead = nil
 	default:

@@ -21,7 +21,7 @@ type FirstRead struct {
 	// Since is the time at which the task first read the rows, or [BeforeAllRecords].
 	Since int64
 	// Misses has an entry for each horizon at which old records have found no row.
-	Misses []MissedSpan
+	Misses Misses
 	// Watch has some of the keys that those records have missed. No result depends on it.
 	Watch Watch
 }
@@ -50,6 +50,9 @@ func NewFirstRead(topic, via string) FirstRead {
 
 // ID combines Topic and Via.
 func (f *FirstRead) ID() int64 { return int64(f.Via)<<32 | int64(f.Topic) }
+
+// Misses lists spans that may overlap. The least horizon then applies.
+type Misses []MissedSpan
 
 // MissedSpan describes the old records that have found no row below a horizon.
 type MissedSpan struct {
@@ -118,32 +121,33 @@ func (f *FirstRead) HorizonAt(turn *plan.Turn) (least Horizon, found bool) {
 }
 
 // NoteMiss records that an old record has found no row below a horizon.
-//
-// If the list is full, two neighbors are merged, and keep the later horizon. A replay may then find a row that the task has
-// missed, but it won't miss one for that reason.
 func (f *FirstRead) NoteMiss(turn *plan.Turn, horizon Horizon) {
 	miss := MissedSpan{From: turn.Time, Last: withoutRank(turn), Horizon: horizon}
 	if n := len(f.Misses); n > 0 && f.Misses[n-1].Horizon.compare(horizon) == 0 {
 		f.Misses[n-1].extend(miss)
 		return
 	}
-	f.Misses = append(f.Misses, miss)
-	if len(f.Misses) <= mostMisses {
-		return
+	f.Misses = append(f.Misses, miss).Limited()
+}
+
+// Limited returns as many spans as a task may commit. It modifies m.
+func (m Misses) Limited() Misses { return m.mergedTo(mostMisses) }
+
+// mergedTo merges the spans with the closest horizons until at most n are left. Each pair keeps its later horizon. A replay may then
+// find a row that the task has missed, but it won't miss one for that reason. mergedTo modifies m.
+func (m Misses) mergedTo(n int) Misses {
+	slices.SortStableFunc(m, func(a, b MissedSpan) int { return a.Horizon.compare(b.Horizon) })
+	for len(m) > n {
+		i := cheapest(0, len(m)-1, func(i int) float64 { return float64(m[i+1].Horizon.Time - m[i].Horizon.Time) })
+		m[i+1].extend(m[i])
+		m = slices.Delete(m, i, i+1)
 	}
-	gapAfter := func(i int) int64 { return f.Misses[i+1].Horizon.Time - f.Misses[i].Horizon.Time }
-	closest := 0
-	for i := range len(f.Misses) - 1 {
-		if gapAfter(i) < gapAfter(closest) {
-			closest = i
-		}
-	}
-	f.Misses[closest+1].extend(f.Misses[closest])
-	f.Misses = slices.Delete(f.Misses, closest, closest+1)
+	return m
 }
 
 // FirstReadIn returns what the tasks of one partition have committed about the rows that come from a topic through via, see
-// [NewFirstRead]. If the app has no such copy of the table, the result combines the table's other FirstReads.
+// [NewFirstRead]. If the app has no such copy of the table, the result combines the table's other FirstReads. Its
+// Misses come from all checkpoints, so there can be more of them than a task may commit.
 func FirstReadIn(commits []Commit, topic, via string) FirstRead {
 	wanted := NewFirstRead(topic, via)
 	var reads []FirstRead
@@ -177,7 +181,9 @@ func entry(name NameSum, a, b int64) Promise {
 	return Promise{Topic: name, Watermark: plan.Watermark{Time: a, Due: b}}
 }
 
-func (p Promise) isOfFirstRead() bool { return p.Topic == firstReadEntry || p.isOfMisses() }
+func (p Promise) isOfFirstRead() bool {
+	return p.Topic == firstReadEntry || p.isOfMisses() || p.isOfWatch()
+}
 
 // WithFirstReads returns a copy that has the given FirstReads, and no others.
 func (p Promises) WithFirstReads(reads []FirstRead) Promises {
@@ -256,12 +262,21 @@ func (p Promises) withUnknownEnds() Promises {
 	return p.WithFirstReads(reads)
 }
 
-// hasMisses reports whether withoutMisses would save space.
-func (p Promises) hasMisses() bool { return slices.ContainsFunc(p, Promise.isOfMisses) }
+func (p Promise) isOfMisses() bool { return p.Topic == missesEntry }
+func (p Promise) isOfWatch() bool  { return p.Topic == watchEntry }
 
-// withoutMisses returns a copy for a checkpoint that is too large.
-func (p Promises) withoutMisses() Promises {
-	return slices.DeleteFunc(slices.Clone(p), Promise.isOfMisses)
+// withFewerMisses returns a copy for a checkpoint that is too large, in which the longest lists of misses are shorter by one.
+func (p Promises) withFewerMisses() Promises {
+	reads := p.FirstReads()
+	longest := 0
+	for _, f := range reads {
+		longest = max(longest, len(f.Misses))
+	}
+	if longest <= 1 {
+		return slices.DeleteFunc(slices.Clone(p), Promise.isOfMisses)
+	}
+	for i := range reads {
+		reads[i].Misses = reads[i].Misses.mergedTo(longest - 1)
+	}
+	return p.WithFirstReads(reads)
 }
-
-func (p Promise) isOfMisses() bool { return p.Topic == missesEntry || p.Topic == watchEntry }

@@ -1,7 +1,9 @@
 package checkpoint
 
 import (
+	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/leatlog/leat/internal/plan"
@@ -66,5 +68,46 @@ func TestMergedMissesHideNoRow(t *testing.T) {
 	}
 	if _, found := f.HorizonAt(&plan.Turn{Time: misses}); found || exact != mostMisses {
 		t.Errorf("%d horizons are exact in %+v", exact, f.Misses)
+	}
+}
+
+func TestManyTablesKeepCoarserMisses(t *testing.T) {
+	for _, tables := range []int{5, 10, 25} {
+		reads := make([]FirstRead, tables)
+		for i := range reads {
+			f := &reads[i]
+			*f = FirstRead{Topic: SumOf(fmt.Sprint(i)), Since: noon}
+			for n := range int64(mostMisses) {
+				f.NoteMiss(&plan.Turn{Time: noon + n, Offset: 1e6 + n}, Horizon{Time: noon + n, End: 1e6 + n})
+			}
+			f.Watch = Watch{From: noon, Keys: slices.Repeat([]WatchedKey{{Sum: 1 << 62, AwaitedUntil: noon}}, 8)}
+		}
+		c := Initial()
+		c.Task.Promises = Promises{}.WithFirstReads(reads)
+		decoded, err := Decode(encode(t, c))
+		got := decoded.Task.Promises.FirstReads()
+		if err != nil || len(got) != tables {
+			t.Fatalf("got %d of %d tables, %v", len(got), tables, err)
+		}
+		for n := range int64(mostMisses) {
+			horizon, found := got[0].HorizonAt(&plan.Turn{Time: noon + n})
+			if !found || horizon.End < 1e6+n {
+				t.Errorf("with %d tables, miss %d has the horizon %+v", tables, n, horizon)
+			}
+		}
+	}
+}
+
+// A new copy of a table inherits the misses from all of the app's checkpoints, in any order.
+func TestInheritedMissesAreLimited(t *testing.T) {
+	var f FirstRead
+	for n := int64(3*mostMisses - 1); n >= 0; n-- {
+		f.Misses = append(f.Misses, MissedSpan{From: n, Last: plan.Turn{Time: n}, Horizon: Horizon{Time: n, End: UnknownEnd}})
+	}
+	f.Misses = f.Misses.Limited()
+	for n := range int64(3 * mostMisses) {
+		if horizon, found := f.HorizonAt(&plan.Turn{Time: n}); !found || horizon.Time < n || len(f.Misses) > mostMisses {
+			t.Errorf("miss %d has the horizon %+v in %+v", n, horizon, f.Misses)
+		}
 	}
 }
