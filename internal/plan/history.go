@@ -48,6 +48,8 @@ type HistorySpec struct {
 // Version is a row that is valid from an event time until its key's next version.
 type Version struct {
 	Time int64
+	// Timestamp is the row's own event time, from which its TTL counts. Time differs from it if the row was loaded first.
+	Timestamp int64
 	// Removed is set for a tombstone, which has no Value.
 	Removed bool
 	Value   []byte
@@ -57,16 +59,16 @@ type Version struct {
 type History interface {
 	// Since returns the time at which the app first read the table. Only lookups for earlier times may use the history.
 	Since() int64
-	// NoteRow is called with the event time of each record that the table processes, unless it is loaded first. mayRemove is set for
-	// a tombstone, and for a row that can expire.
+	// NoteRow is called with the event time of each record that the table processes, or with NoTime if the row is valid from the
+	// beginning. mayRemove is set for a tombstone, and for a row that can expire.
 	NoteRow(time int64, mayRemove bool)
 	// Prepare is called before each source record that is older than Since and can reach the join. If it returns false, the
 	// processor must return without processing the record, and the task will offer the record again.
 	Prepare(time int64) bool
 	// IsBypassed reports whether the last call of Prepare has found that the table's current rows give the answer. The lookup must
-	// then use the table instead of Find or FindBackdated. So it must if IsLoaded returns false.
+	// then use the table instead of Find or FindBackdated.
 	IsBypassed() bool
-	// IsLoaded reports whether the task has read the history.
+	// IsLoaded reports whether the task has read the history. If not, a lookup can only use the table.
 	IsLoaded() bool
 	// Find returns the version of an encoded key that was valid at a time, or else the key's first row. It returns false if there is
 	// neither. The version's Value is valid until the next call. turn belongs to the record that needs the row.

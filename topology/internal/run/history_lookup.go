@@ -31,8 +31,11 @@ func (h *History) prepare(time int64) (ready bool) {
 
 // NoteRecord must be called with the event time of each record that the table processes. h may be nil.
 func (h *History) NoteRecord(time int64, isTombstone bool) {
-	if h == nil || h.i.Stamp.Time == plan.NoTime {
+	if h == nil {
 		return
+	}
+	if isLoadedFirst := h.i.Stamp.Time == plan.NoTime; isLoadedFirst && h.table.Store.Kind != state.Versioned {
+		time = plan.NoTime
 	}
 	for _, topic := range h.topics {
 		topic.NoteRow(time, isTombstone || h.TTL() > 0)

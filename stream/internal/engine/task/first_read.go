@@ -71,6 +71,7 @@ func (hs *histories) followCut(cut *Cut) {
 	for _, h := range hs.all {
 		h.start()
 	}
+	hs.awaitForHeldRecords()
 }
 
 // NoteTable implements plan.HistoryContext.
@@ -158,8 +159,8 @@ func (h *history) hasGainedTable() bool {
 	return !h.isServed && !isCommitted && h.Since() != checkpoint.BeforeAllRecords
 }
 
-// tableHorizon returns the horizon of a table that has processed its partition up to an offset. latestRow ignores the rows that
-// were loaded first, which have the time 0 in a history.
+// tableHorizon returns the horizon of a table that has processed its partition up to an offset. latestRow may ignore the rows that
+// were loaded first, which count as having the time 0.
 func tableHorizon(latestRow, end int64) checkpoint.Horizon {
 	if end > 0 {
 		latestRow = max(latestRow, 0)
@@ -169,7 +170,7 @@ func tableHorizon(latestRow, end int64) checkpoint.Horizon {
 
 // missesBeforeDeploy describes the records that the deploy's rebuild has joined with a table that the task has just gained. They
 // can only have found the rows that the rebuild had read. For a copy, the rebuild has also repeated the other copies' misses.
-func (t *Task) missesBeforeDeploy(topic string, table *source) (misses []checkpoint.MissedSpan) {
+func (t *Task) missesBeforeDeploy(topic string, table *source) (misses checkpoint.Misses) {
 	reached := t.rebuiltUntil()
 	if reached == plan.NoTime {
 		return nil
@@ -179,7 +180,8 @@ func (t *Task) missesBeforeDeploy(topic string, table *source) (misses []checkpo
 		horizon.End = checkpoint.UnknownEnd
 		misses = checkpoint.FirstReadIn(t.cfg.Siblings, topic, table.spec.Name).Misses
 	}
-	return append(misses, checkpoint.MissedSpan{Last: plan.Turn{Time: reached, Partition: math.MaxInt32}, Horizon: horizon})
+	misses = append(misses, checkpoint.MissedSpan{Last: plan.Turn{Time: reached, Partition: math.MaxInt32}, Horizon: horizon})
+	return misses.Limited()
 }
 
 // noteFirstRows is called when the first rows of the table arrive.

@@ -52,7 +52,7 @@ const (
 const keepHistoryMS = 60 * 60 * 1000
 
 // backlogPauseMS is how long one pause covers the records that were written before it. Such a record can miss a row that was written
-// after it, and less than this long before its turn.
+// after it, and since the pause began. The time counts from the pause's end, or else a slow pause would cover only one chunk.
 const backlogPauseMS = 1000
 
 // history implements [plan.History]. It survives a Rewind.
@@ -67,9 +67,9 @@ type history struct {
 
 	// isAwaited is set while the task pauses to read the history. isCurrent is set while the last pause covers all fetched records.
 	isAwaited, isCurrent bool
-	// pausedAt is the wall time at which the last pause began, and backlog has the end offsets that were then known, by source.
-	pausedAt int64
-	backlog  map[*source]int64
+	// resumedAt is the wall time at which the last pause ended. backlog has the end offsets that were known when it began, by source.
+	resumedAt int64
+	backlog   map[*source]int64
 	// isBypassed is set if the last call of Prepare has found that the table has the answer.
 	isBypassed bool
 	// latestRow is the greatest event time that the table has processed since the task was opened. The partition time may be earlier,
@@ -100,6 +100,8 @@ type histories struct {
 	cut *Cut
 	// separation is nil unless old records can ignore the tables' turns.
 	separation *separation
+	// chunks counts the chunks that the histories have read.
+	chunks int64
 }
 
 var _ plan.HistoryContext = taskContext{}
@@ -132,10 +134,22 @@ func (h *history) start() {
 		h.firstRead.Misses = h.host.missesBeforeDeploy(h.spec.Topic, h.source)
 	}
 	h.resumeWatch()
-	reached := h.host.time.streamTime
-	mayHoldOldRecords := h.spec.HoldsRecords && reached != plan.NoTime && reached < h.Since()
-	if mayHoldOldRecords && !h.isLoaded {
-		h.isAwaited = true
+}
+
+// mayHoldOldRecords reports whether a timer could pass an old record to the join. The streams can be behind the task's time if the table
+// was imported into a running app, see history_order.go.
+func (h *history) mayHoldOldRecords() bool {
+	isOld := func(time int64) bool { return time != plan.NoTime && time < h.Since() }
+	reached := &h.host.time
+	return h.spec.HoldsRecords && slices.ContainsFunc([]int64{reached.streamTime, reached.latestInStreams.Time}, isOld)
+}
+
+// awaitForHeldRecords makes the task read the histories that records from its previous run may need. The operators must be open.
+func (hs *histories) awaitForHeldRecords() {
+	for _, h := range hs.all {
+		if !h.isLoaded && h.mayHoldOldRecords() {
+			h.isAwaited = true
+		}
 	}
 }
 
@@ -171,7 +185,6 @@ func (h *history) Prepare(time int64) bool {
 func (h *history) pause() {
 	t := h.host
 	h.isAwaited = true
-	h.pausedAt = t.cfg.WallTime()
 	h.backlog = map[*source]int64{}
 	inputs := t.cfg.Progress().Inputs
 	for i := range min(len(inputs), len(t.sources)) {
@@ -187,7 +200,7 @@ func (h *history) covers(s *source, offset int64) bool {
 	if s == h.source && !h.isScattered() {
 		end = h.log.End(s.number)
 	}
-	return offset < end && !s.inherits() && h.host.cfg.WallTime()-h.pausedAt < backlogPauseMS
+	return offset < end && !s.inherits() && h.host.cfg.WallTime()-h.resumedAt < backlogPauseMS
 }
 
 // tableHasNothingAfter reports whether the table has processed its whole partition, and has seen no time after the current
@@ -223,7 +236,7 @@ func (h *history) FindBackdated(key []byte, time int64, turn *plan.Turn) (plan.V
 	}
 	horizon, isLimited := h.firstRead.HorizonAt(turn)
 	v, found, err := h.versions.lastUpTo(key, time, func(v *indexedVersion) bool {
-		return !h.isServed || !isLimited || horizon.Includes(v.Time, h.ownOffset(v))
+		return !h.isServed || !isLimited || h.isWithin(horizon, v)
 	})
 	return v.Version, found && time < v.waitsUntil, err
 }
@@ -231,7 +244,7 @@ func (h *history) FindBackdated(key []byte, time int64, turn *plan.Turn) (plan.V
 // Find implements plan.History.
 func (h *history) Find(key []byte, time int64, turn *plan.Turn) (plan.Version, bool, error) {
 	horizon, isLimited := h.firstRead.HorizonAt(turn)
-	isVisible := func(v *indexedVersion) bool { return !isLimited || horizon.Includes(v.Time, h.ownOffset(v)) }
+	isVisible := func(v *indexedVersion) bool { return !isLimited || h.isWithin(horizon, v) }
 	v, found, err := h.versions.find(key, time, func(v *indexedVersion) bool { return !h.isServed || isVisible(v) })
 	if found && !isVisible(&v) {
 		h.host.warn(h.spec.Table, errAmongMisses)
@@ -245,11 +258,16 @@ var errAmongMisses = errors.New("an old record has found its row, but a rebuild 
 // isScattered reports whether the task's keys can have rows in other partitions than its own.
 func (h *history) isScattered() bool { return h.source.spec.Internal || h.source.wasSplit() }
 
-func (h *history) ownOffset(v *indexedVersion) int64 {
-	if h.isScattered() {
-		return checkpoint.UnknownEnd
+// isWithin reports whether the topic already held a version at a horizon.
+func (h *history) isWithin(horizon checkpoint.Horizon, v *indexedVersion) bool {
+	time, offset := v.Time, v.offset
+	if v.isLoadedFirst {
+		time = 0
 	}
-	return v.offset
+	if h.isScattered() {
+		offset = checkpoint.UnknownEnd
+	}
+	return horizon.Includes(time, offset)
 }
 
 // horizon returns how much of the topic the current lookup has seen.
@@ -291,7 +309,8 @@ func (h *history) load() (bool, error) {
 		h.isLoaded = true
 		h.isCurrent = true
 		h.isAwaited = false
-		h.neededAt = h.host.cfg.WallTime()
+		h.resumedAt = h.host.cfg.WallTime()
+		h.neededAt = h.resumedAt
 		h.host.punctuateSoon()
 	}
 	return progress == ReadSome, nil
@@ -309,13 +328,16 @@ func (h *history) add(partition int32, records []plan.Record) error {
 			var waitsUntil int64
 			switch {
 			case isLoadedFirst:
-				v.Time = 0
+				if !h.spec.IsVersioned { // a versioned table keeps the times of its versions, however it gets them
+					v.Time = 0
+				}
 			case v.Removed && !h.spec.IsVersioned: // as in the table, a tombstone removes all earlier rows of its key
 				v.Time = max(v.Time, reached)
 			case reached-v.Time > plan.BackdatedMS:
 				waitsUntil = reached
 			}
-			h.versions.add(key, indexedVersion{Version: v, partition: partition, offset: r.Offset, waitsUntil: waitsUntil}, nth)
+			indexed := indexedVersion{Version: v, partition: partition, offset: r.Offset, waitsUntil: waitsUntil, isLoadedFirst: isLoadedFirst}
+			h.versions.add(key, indexed, nth)
 			nth++
 		})
 		if err != nil {
@@ -325,7 +347,7 @@ func (h *history) add(partition int32, records []plan.Record) error {
 	return h.versions.flush()
 }
 
-// loadedFirstIn returns a function that reports whether LoadFirst applies to a record, whose rows are then valid from the beginning.
+// loadedFirstIn returns a function that reports whether LoadFirst applies to a record.
 // The task knows the offsets only for its own partition. Elsewhere, it goes by the time at which the record was written.
 func (h *history) loadedFirstIn(partition int32) func(*plan.Record) bool {
 	if h.source.spec.Internal || partition != h.source.number {
@@ -337,9 +359,7 @@ func (h *history) loadedFirstIn(partition int32) func(*plan.Record) bool {
 
 // isUnused reports whether the history should be deleted to free its disk space.
 func (h *history) isUnused() bool {
-	t := h.host
-	mayHoldOldRecords := h.spec.HoldsRecords && t.time.streamTime < h.Since()
-	return h.isLoaded && !h.isAwaited && !mayHoldOldRecords && t.cfg.WallTime()-h.neededAt > keepHistoryMS
+	return h.isLoaded && !h.isAwaited && !h.mayHoldOldRecords() && h.host.cfg.WallTime()-h.neededAt > keepHistoryMS
 }
 
 func (h *history) reset() error {
@@ -349,9 +369,18 @@ func (h *history) reset() error {
 	return h.log.Reset()
 }
 
-// areAwaited reports whether the task is pausing to read a history. It accepts no input meanwhile, so that the history stays current.
-func (hs *histories) areAwaited() bool {
-	return slices.ContainsFunc(hs.all, func(h *history) bool { return h.isAwaited })
+// areAwaited reports whether the task is pausing to read a history. It accepts no input meanwhile, because the pause covers only the
+// records that were fetched before it looked up the topic's end.
+func (hs *histories) areAwaited() bool { return hs.awaitedTopic() != "" }
+
+// awaitedTopic returns the topic of a history that the task is reading, or "".
+func (hs *histories) awaitedTopic() string {
+	for _, h := range hs.all {
+		if h.isAwaited {
+			return h.spec.Topic
+		}
+	}
+	return ""
 }
 
 // holdTimers reports whether timers must not fire yet, because they could release an old record.
@@ -377,6 +406,7 @@ func (t *Task) loadHistories() (err error) {
 		}
 		if moved {
 			t.effort.steps += maxRun
+			t.histories.chunks++
 		}
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 // versionIndex keeps the versions of a [history] in a store, sorted by key, event time and position:
 //
 //	key     | statekey.VersionKey | partition (4) | offset (8) | number within the record (4) |
-//	value   | statekey.ValueVersion or RemovedVersion (1) | waitsUntil (varint) | row (n), unless it is removed |
+//	value   | flags (1) | waitsUntil (varint) | Timestamp minus Time (varint) | row (n), unless it is removed |
 //
 // Adding a record again changes nothing. The store never outlives its process, so the layout can change freely.
 type versionIndex struct {
@@ -37,6 +37,51 @@ type indexedVersion struct {
 	offset    int64
 	// waitsUntil is 0 unless the version is backdated. It is then the latest time before it in its partition.
 	waitsUntil int64
+	// isLoadedFirst is set if the table gets the version before all other input.
+	isLoadedFirst bool
+}
+
+// The flags of a stored version.
+const (
+	removedFlag byte = 1 << iota
+	loadedFirstFlag
+)
+
+func (v *indexedVersion) appendValue(dst []byte) []byte {
+	var flags byte
+	if v.Removed {
+		flags |= removedFlag
+	}
+	if v.isLoadedFirst {
+		flags |= loadedFirstFlag
+	}
+	dst = binary.AppendVarint(append(dst, flags), v.waitsUntil)
+	dst = binary.AppendVarint(dst, v.Timestamp-v.Time)
+	return append(dst, v.Value...)
+}
+
+// decode returns false if a stored version is truncated. v.Value will point into value.
+func (v *indexedVersion) decode(key, value []byte) bool {
+	if len(key) < versionSuffix || len(value) == 0 {
+		return false
+	}
+	suffix := key[len(key)-versionSuffix:]
+	v.Time = int64(binary.BigEndian.Uint64(suffix))
+	v.partition = int32(binary.BigEndian.Uint32(suffix[8:]))
+	v.offset = int64(binary.BigEndian.Uint64(suffix[12:]))
+	v.Removed = value[0]&removedFlag != 0
+	v.isLoadedFirst = value[0]&loadedFirstFlag != 0
+	v.Value = value[1:]
+	for _, field := range []*int64{&v.waitsUntil, &v.Timestamp} {
+		number, size := binary.Varint(v.Value)
+		if size <= 0 {
+			return false
+		}
+		*field = number
+		v.Value = v.Value[size:]
+	}
+	v.Timestamp += v.Time
+	return true
 }
 
 // versionSuffix is the length of the time and the position at the end of a key.
@@ -58,11 +103,7 @@ func (x *versionIndex) add(key []byte, v indexedVersion, nth uint32) {
 	x.low = binary.BigEndian.AppendUint32(x.low, uint32(v.partition))
 	x.low = binary.BigEndian.AppendUint64(x.low, uint64(v.offset))
 	x.low = binary.BigEndian.AppendUint32(x.low, nth)
-	x.row = binary.AppendVarint(append(x.row[:0], statekey.RemovedVersion), v.waitsUntil)
-	if !v.Removed {
-		x.row[0] = statekey.ValueVersion
-		x.row = append(x.row, v.Value...)
-	}
+	x.row = v.appendValue(x.row[:0])
 	x.pending.Put(x.low, x.row)
 	if v.waitsUntil > 0 {
 		x.waitingFrom = min(x.waitingFrom, v.Time)
@@ -104,20 +145,13 @@ func (x *versionIndex) scan(key []byte, from, until int64, reverse bool, suits f
 	x.high = statekey.VersionKey(x.high[:0], key, until)
 	isDamaged := false
 	err = x.store.Scan(x.low, x.high, reverse, func(stored, row []byte) bool {
-		waitsUntil, size := binary.Varint(row[min(1, len(row)):])
-		isDamaged = len(stored) < versionSuffix || size <= 0
+		isDamaged = !v.decode(stored, row)
 		if isDamaged {
 			return false
 		}
-		suffix := stored[len(stored)-versionSuffix:]
-		v.Time = int64(binary.BigEndian.Uint64(suffix))
-		v.partition = int32(binary.BigEndian.Uint32(suffix[8:]))
-		v.offset = int64(binary.BigEndian.Uint64(suffix[12:]))
-		v.waitsUntil = waitsUntil
-		v.Removed = row[0] == statekey.RemovedVersion
 		found = suits(&v)
 		if found {
-			x.row = append(x.row[:0], row[1+size:]...)
+			x.row = append(x.row[:0], v.Value...)
 			v.Value = x.row
 		}
 		return !found

@@ -40,7 +40,7 @@ func (h *history) WatchKey(key []byte, awaitedUntil int64) {
 	if h.horizon().Time != plan.NoTime {
 		saved.From = h.host.cfg.FirstRead()
 	}
-	sum := sumOfKey(key)
+	sum := h.sumOf(key)
 	if _, isWatched := h.watched[sum]; isWatched || len(h.watched) >= mostWatchedKeys {
 		return
 	}
@@ -65,7 +65,7 @@ func (h *history) CheckRow(key []byte, time int64) {
 		h.resumeWatch()
 		return
 	}
-	sum := sumOfKey(key)
+	sum := h.sumOf(key)
 	awaitedUntil, isWatched := h.watched[sum]
 	if !isWatched {
 		return
@@ -77,9 +77,10 @@ func (h *history) CheckRow(key []byte, time int64) {
 	}
 }
 
-// sumOfKey returns a hash that isn't negative.
-func sumOfKey(key []byte) int64 {
+// sumOf returns a hash that isn't negative. It includes the table's name, because all tables from one topic share their saved keys.
+func (h *history) sumOf(key []byte) int64 {
 	hash := fnv.New64a()
+	hash.Write([]byte(h.spec.Table + "\x00"))
 	hash.Write(key)
 	return int64(hash.Sum64() >> 1)
 }

@@ -65,6 +65,7 @@ func (t *Task) Standing() *symptom.Standing {
 	standing := &symptom.Standing{
 		Blocked:    t.blocked > 0,
 		Backfills:  t.isBackfilling(),
+		History:    symptom.History{Topic: t.histories.awaitedTopic(), Chunks: t.histories.chunks},
 		Correcting: t.Correcting(),
 		Rereading:  t.deploys.isRereading,
 		Inputs:     make([]symptom.Input, 0, len(t.sources)),

@@ -171,6 +171,7 @@ func (t *Task) openOperators() error {
 		return t.wrap(err)
 	}
 	t.processor = processor
+	t.histories.awaitForHeldRecords()
 	t.rebuild = rebuild{resting: t.cfg.Cut != nil} // in a rebuild, the operators don't run until followCut has set their bounds
 	return nil
 }

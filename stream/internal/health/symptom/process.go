@@ -82,12 +82,21 @@ type Standing struct {
 	Blocked bool
 	// Backfills is set while the task feeds existing table rows to new operators. It reads no input until that is done.
 	Backfills bool
+	History   History
 	// Correcting names the store whose outputs the task is bringing up to date alongside its input, or is "".
 	Correcting string
 	// Rereading is set while that correction waits for the app to catch up after a reset or a restore.
 	Rereading bool
 	Calls     []Calls
 	Skipped   []SkippedWindows
+}
+
+// History describes a task's pauses for reading the history of a table, during which it takes no input.
+type History struct {
+	// Topic is the topic that the task is reading, or "" if it isn't pausing.
+	Topic string
+	// Chunks grows as the task reads.
+	Chunks int64
 }
 
 // SkippedWindows describes an operator whose open windows get no result, because some of their input is gone.

@@ -378,6 +378,10 @@ func (s *Stalls) ofInput(t *Task, in Input, offsets Partition, done, everything 
 	switch starves := !in.Holds && in.Read < offsets.End; {
 	case offsets.End < 0:
 		q.backlog = nil
+	case standing.History.Topic != "":
+		q.others = standing.History.Chunks
+		q.excused = true
+		why = "is reading topic " + standing.History.Topic + " again for its old records, but receives nothing from it"
 	case starves && !standing.Ahead:
 		q.excused = standing.Awaits != ""
 		if q.excused { // the task still reads records, but holds them in its sorter

@@ -135,3 +135,16 @@ func TestCommitAfterAHangIsNoNewStall(t *testing.T) {
 		t.Errorf("got %+v, want both tasks to stall on a commit that never ends", got)
 	}
 }
+
+func TestReadingAHistoryIsProgress(t *testing.T) {
+	const stuckAt = 200
+	got := firstStall(func(step int) int64 { return int64(step) }, func(step int) *Standing {
+		return &Standing{
+			Inputs:  []Input{{Topic: "a", Read: 5, Holds: true}, {Topic: "b", Read: 5}},
+			History: History{Topic: "b", Chunks: int64(min(step, stuckAt))},
+		}
+	})
+	if got < stuckAt+25 || got > stuckAt+35 {
+		t.Errorf("the stall is found at second %d", got)
+	}
+}

@@ -13,6 +13,8 @@ import (
 type pastRow struct {
 	Record
 	waitsUntil int64
+	// timestamp is the row's own time, from which its TTL counts.
+	timestamp int64
 }
 
 // withHistories returns a copy of the program in which the tables have their histories.
@@ -64,18 +66,21 @@ func (p Program) versionsOf(table int, sources []int, input []Event) (versions [
 		at := place{source, e.Partition}
 		m.nodes[table].receive = func(_ int, r Record) {
 			var waitsUntil int64
+			timestamp := r.Time
 			switch {
 			case r.Key == "":
 				return
 			case p[source].LoadFirst:
-				r.Time = 0
+				if p[table].Op == ToTable {
+					r.Time = 0
+				}
 			case r.Value == "" && p[table].Op == ToTable: // it removes all earlier rows of its key
 				r.Time = max(r.Time, reached[at])
 			case reached[at]-r.Time > 60_000:
 				waitsUntil = reached[at]
 			}
 			reached[at] = max(reached[at], r.Time)
-			versions = append(versions, pastRow{r, waitsUntil})
+			versions = append(versions, pastRow{r, waitsUntil, timestamp})
 		}
 		m.nodes[source].receive(0, Record{Key: e.Key, Value: e.Value, Time: e.Time})
 	}
@@ -145,7 +150,7 @@ func (n *node) versionAt(key string, time int64) string {
 			found = &n.history[i]
 		}
 	}
-	if found == nil || (n.TTL > 0 && time-found.Time >= n.TTL) {
+	if found == nil || (n.TTL > 0 && time-found.timestamp >= n.TTL) {
 		return ""
 	}
 	return found.Value

@@ -164,3 +164,87 @@ func TestBacklogFindsARowThatWasImportedASecondAgo(t *testing.T) {
 		t.Errorf("the earlier sales have missed the row, but the warnings are %q", w.Warnings)
 	}
 }
+
+// Until the restart, the task may answer from the table. Afterwards, it needs the history.
+func TestRowsThatWereLoadedFirstKeepTheirOwnTimes(t *testing.T) {
+	for want, table := range map[string]func(*textStream) *textTable{
+		"March": func(prices *textStream) *textTable { return prices.ToVersionedTable("price", 1000*24*time.Hour) },
+		"May":   func(prices *textStream) *textTable { return prices.ToTable("price", topology.TTL(time.Hour)) },
+	} {
+		p := build(t, func(top *topology.Topology) {
+			salesIn(top).JoinTable(table(top.From(topic("prices"), topology.LoadFirst())), withPrice).To(topic("out"))
+		})
+		options := schedule.Options{FirstRead: func() int64 { return today }, Calm: true, Start: time.UnixMilli(today)}
+		w, err := schedule.NewWorld(p, map[string]int32{"sales": 2, "prices": 2}, 0, options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(w.Close)
+		writeByKey(w, "prices", at(lastYear+60*day, "tea", "March"), at(lastYear+120*day, "tea", "May"))
+		writeByKey(w, "sales", at(lastYear, "tea", "January"), at(lastYear+90*day, "tea", "April"))
+		w.Start()
+		w.Settle(0)
+		w.Restart()
+		writeByKey(w, "sales", at(lastYear+91*day, "tea", "Easter"))
+		checkResults(t, w, []string{"April=" + want, "Easter=" + want, "January=" + want})
+	}
+}
+
+func TestDelayedRecordKeepsItsHistoryAfterAnImportIntoARunningApp(t *testing.T) {
+	w := startEmpty(t, func(top *topology.Topology) *textStream {
+		until := func(r *topology.Record[string, string]) time.Time { return r.Time.Add(time.Minute) }
+		return salesIn(top).Delay("later", until).JoinTable(pricesIn(top), withPrice)
+	}, 0, new(today))
+	writeByKey(w, "prices", at(today+1000, "tea", "first"), at(today+2000, "tea", "second"))
+	w.Settle(time.Second)
+	writeByKey(w, "sales", at(lastYear, "tea", "a"))
+	w.Settle(0)
+	w.Restart()
+	checkResults(t, w, []string{"a=first"})
+}
+
+func TestMissInAnotherTableOfTheTopicIsNotReported(t *testing.T) {
+	w := startEmpty(t, func(top *topology.Topology) *textStream {
+		prices := top.From(topic("prices"))
+		offers := prices.Filter(func(price string) bool { return price == "free" }).ToTable("offer")
+		return salesIn(top).JoinTable(prices.ToTable("price"), withPrice).LeftJoinTable(offers, func(sale, _ string, _ bool) string { return sale })
+	}, 0, new(today))
+	writeByKey(w, "prices", at(today, "tea", "1"))
+	writeByKey(w, "sales", at(lastYear, "tea", "a"))
+	w.Settle(time.Minute)
+	w.Restart()
+	writeByKey(w, "prices", at(today+1, "tea", "2"))
+	checkResults(t, w, []string{"a=1"})
+	if len(w.Warnings) > 0 {
+		t.Errorf("the warnings are %q", w.Warnings)
+	}
+}
+
+// Each pause takes several seconds and time slices, during which the table gets as many rows as the pause reads.
+func TestSlowPauseCoversMoreThanOneChunk(t *testing.T) {
+	const sales, rowsPerPause = 40, 10
+	var w *schedule.World
+	rows := 0
+	w = startEmpty(t, func(top *topology.Topology) *textStream {
+		slowly := func(price string) string {
+			if rows < sales*rowsPerPause {
+				rows++
+				w.Write("prices", partitionOfTea, at(today, "tea", price))
+				w.Suspend(time.Second)
+			}
+			return price
+		}
+		return salesIn(top).JoinTable(top.From(topic("prices")).MapValues(slowly).ToTable("price"), withPrice)
+	}, 0, new(today))
+	w.LimitChunks(2)
+	for range rowsPerPause {
+		w.Write("prices", partitionOfTea, at(today, "tea", "1"))
+	}
+	for n := range int64(sales) {
+		writeByKey(w, "sales", at(lastYear+n, "tea", "a"))
+	}
+	checkResults(t, w, slices.Repeat([]string{"a=1"}, sales))
+	if n := w.OffsetLookups(); n > 5 {
+		t.Errorf("the app has looked up offsets %d times, want at most 5", n)
+	}
+}

@@ -50,7 +50,7 @@ func versionWriter[K, V any](keys run.Serde[K], values run.Serde[V]) run.Version
 			if r.NullKey || run.IsNull(nullKey, r.Key) {
 				return nil
 			}
-			version := plan.Version{Time: r.Time.UnixMilli(), Removed: !run.HasValue(r, nullValue)}
+			version := plan.Version{Time: r.Time.UnixMilli(), Timestamp: r.Time.UnixMilli(), Removed: !run.HasValue(r, nullValue)}
 			var err error
 			key, err = keys.Append(key[:0], r.Key)
 			if err == nil && !version.Removed {
@@ -65,7 +65,8 @@ func versionWriter[K, V any](keys run.Serde[K], values run.Serde[V]) run.Version
 	}
 }
 
-// Lookup implements [Lookup].
+// Lookup implements [Lookup]. An old record gets the table's current row if that isn't later than the record, unless a backdated version
+// has yet to replace it. Otherwise, the history answers. The table stands in for a history that is bypassed or isn't loaded.
 func (t *tableWithHistory[K, V]) Lookup(key K, at int64) (value V, found bool, err error) {
 	time, isOld := t.history.LookupTime()
 	if !isOld {
@@ -105,7 +106,7 @@ func (t *tableWithHistory[K, V]) Lookup(key K, at int64) (value V, found bool, e
 	case !found:
 		t.history.NoteMiss(t.latest.raw)
 		return value, false, nil
-	case version.Removed, ttl > 0 && time-version.Time >= ttl:
+	case version.Removed, ttl > 0 && time-version.Timestamp >= ttl:
 		return value, false, nil
 	}
 	value, err = t.values.Decode(version.Value)
