@@ -291,3 +291,37 @@ func TestDrainWaitsForAMissingRow(t *testing.T) {
 		}
 	}
 }
+
+// Thirty hours of orders are loaded into a waiting app, and their payments ten seconds later. Every tenth order is unpaid.
+func TestLeftJoinWaitsForTheOtherTopicsHistory(t *testing.T) {
+	for _, repartitions := range []bool{false, true} {
+		s := openShop(t, func(top *topology.Topology) {
+			payments := top.From(topic("payments"))
+			if repartitions {
+				payments = payments.Repartition("by-order")
+			}
+			top.From(topic("orders")).LeftJoin("paid", payments, topology.Within(3*time.Second), func(_, _ string, found bool) string {
+				return fmt.Sprint(found)
+			}).To(topic("out"))
+		})
+		s.run(time.Minute)
+		first := s.Now().Add(-100 * time.Hour)
+		hour := func(n int) time.Time { return first.Add(time.Duration(n) * time.Hour) }
+		for n := range 30 {
+			s.write("orders", fmt.Sprint(n), "order", hour(n))
+		}
+		s.run(10 * time.Second)
+		var want []string
+		for n := range 30 {
+			isPaid := n%10 != 0
+			if isPaid {
+				s.write("payments", fmt.Sprint(n), "payment", hour(n))
+			}
+			want = append(want, fmt.Sprint(isPaid))
+		}
+		s.write("orders", "unpaid", "order", hour(40))
+		s.write("orders", "last", "order", hour(41))
+		s.run(35 * time.Second) // the payments become idle
+		s.expect(strings.Join(want, " ") + " false")
+	}
+}
