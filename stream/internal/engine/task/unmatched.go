@@ -31,8 +31,11 @@ func streamsOfLeftJoins(sub *plan.SubTopology) []string {
 }
 
 // mayBeLoading reports whether a head must wait because a source may be about to receive the partners of a left join's records.
+//
+// A source with a head of its own has reached that head's time, even if the step is unconfirmed. It also can't become idle before
+// its head has run, so waiting for it would never end.
 func (m *merge) mayBeLoading(s *source, c *candidate) bool {
-	if s == c.source || !slices.Contains(m.leftJoined, s.spec.Operator) {
+	if !slices.Contains(m.leftJoined, s.spec.Operator) || s.hasHead() {
 		return false
 	}
 	t := m.host

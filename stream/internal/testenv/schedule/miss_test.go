@@ -325,3 +325,16 @@ func TestLeftJoinWaitsForTheOtherTopicsHistory(t *testing.T) {
 		s.expect(strings.Join(want, " ") + " false")
 	}
 }
+
+// The only payment is an unconfirmed step. It waits for the earlier order, so the order must not wait for it.
+func TestLeftJoinDoesNotWaitForAnInputWithALaterRecord(t *testing.T) {
+	s := openShop(t, func(top *topology.Topology) {
+		top.From(topic("orders")).LeftJoin("paid", top.From(topic("payments")), topology.Within(2*time.Hour), func(_, payment string, _ bool) string {
+			return payment
+		}).To(topic("out"))
+	})
+	s.write("orders", "ann", "order", s.Now().Add(-10*time.Hour))
+	s.write("payments", "ann", "cash", s.Now().Add(-9*time.Hour))
+	s.run(35 * time.Second)
+	s.expect("cash")
+}
