@@ -30,8 +30,6 @@ type merge struct {
 	stragglersOf *source
 	// rowSources is mayRun's scratch list of the sources from which the head might still get a row.
 	rowSources []*source
-	// leftJoined is the result of [streamsOfLeftJoins].
-	leftJoined []string
 
 	host *Task
 }
@@ -47,10 +45,9 @@ func newMerge(t *Task) merge {
 	sources := slices.DeleteFunc(slices.Clone(t.sources), func(s *source) bool { return !s.exists })
 	slices.SortStableFunc(sources, func(a, b *source) int { return cmp.Compare(a.rank, b.rank) })
 	return merge{
-		leftJoined: streamsOfLeftJoins(t.cfg.Sub),
-		sources:    sources,
-		ordered:    slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return !s.spec.Ordered }),
-		host:       t,
+		sources: sources,
+		ordered: slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return !s.spec.Ordered }),
+		host:    t,
 	}
 }
 
@@ -141,7 +138,7 @@ func (m *merge) mayRun(c *candidate) bool {
 			}
 			continue
 		}
-		if !m.tryProof(s, c.turn.Time) || m.mayBeLoading(s, c) {
+		if !m.tryProof(s, c.turn.Time) {
 			m.await(s)
 			return false
 		}
