@@ -69,6 +69,15 @@ func (c *cursor) approach(r *plan.Record) (more bool, err error) {
 
 func (c *cursor) String() string { return fmt.Sprintf("%s/%d", c.source.Name, c.partition) }
 
+// reached returns the time up to which the partition's records may have been processed. A sorted partition can have released
+// records beyond its offset: if 12:05 waits at offset 0, a straggler from 12:01 at offset 1 has already run.
+func (c *cursor) reached() int64 {
+	if sorter := c.served.Checkpoint.Input.Sorter; sorter != nil && sorter.Released != nil {
+		return max(c.clock.Latest(), sorter.Released.Turn.Time)
+	}
+	return c.clock.Latest()
+}
+
 // hasUnread reports whether there are offsets after the cursor that the serving program could read.
 func (c *cursor) hasUnread() bool { return c.next < c.end && !hasGivenUp(c.served) }
 

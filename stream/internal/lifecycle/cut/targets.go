@@ -88,7 +88,7 @@ func (c *Chooser) Choose(in Input) (plan.Offsets, error) {
 	for _, at := range cursors {
 		if at.next > at.served.FirstUnread() {
 			targets.Set(at.source.Name, at.partition, at.next)
-		} else if leader := leaderOf(at, cursors, c.groups...); leader != nil && at.holdsRecordUntil(leader.clock.Latest()) {
+		} else if leader := leaderOf(at, cursors, c.groups...); leader != nil && at.holdsRecordUntil(leader.reached()) {
 			targets.Set(at.source.Name, at.partition, at.served.Offset+1)
 		}
 	}
@@ -99,8 +99,8 @@ func (c *Chooser) Choose(in Input) (plan.Offsets, error) {
 func (c *Chooser) catchUp(in Input, cursors []*cursor) (bool, error) {
 	var scans []Scan
 	for _, at := range cursors {
-		if leader := leaderOf(at, cursors, c.groups...); leader != nil && at.mayHaveRecordsUntil(leader.clock.Latest()) {
-			scans = append(scans, at.advanceTo(leader.clock.Latest()))
+		if leader := leaderOf(at, cursors, c.groups...); leader != nil && at.mayHaveRecordsUntil(leader.reached()) {
+			scans = append(scans, at.advanceTo(leader.reached()))
 		}
 	}
 	return len(scans) > 0, in.Read(scans)
@@ -133,9 +133,9 @@ func leaderOf(own *cursor, cursors []*cursor, groups ...plan.MergedInputs) (lead
 		}
 		for _, other := range cursors {
 			canMeet := other != own && (group.Repartitioned || other.partition == own.partition)
-			if canMeet && other.clock.Latest() > greatest && slices.Contains(group.Topics, other.source.Name) {
+			if canMeet && other.reached() > greatest && slices.Contains(group.Topics, other.source.Name) {
 				leader = other
-				greatest = other.clock.Latest()
+				greatest = other.reached()
 			}
 		}
 	}
@@ -170,7 +170,7 @@ type Backlog struct {
 }
 
 func (b *Backlog) String() string {
-	distance := time.Duration(b.leading.clock.Latest()-b.lagging.first.time) * time.Millisecond
+	distance := time.Duration(b.leading.reached()-b.lagging.first.time) * time.Millisecond
 	return fmt.Sprintf("the previous version is %v further in %v than in %v", distance, b.leading, b.lagging)
 }
 
@@ -198,7 +198,7 @@ func (c *Chooser) FindBacklog(in Input, usualLag time.Duration) (found *Backlog,
 		}
 		for _, group := range c.groups {
 			leader := leaderOf(at, cursors, group)
-			if leader == nil || leader.clock.Latest() <= at.first.time+at.source.DisorderMS+minBacklogMS {
+			if leader == nil || leader.reached() <= at.first.time+at.source.DisorderMS+minBacklogMS {
 				continue
 			}
 			found = &Backlog{Operator: at.source.Operator, AddsOrder: !c.serving.Merges(group), leading: leader, lagging: at}

@@ -94,3 +94,29 @@ func TestCutWaitsForRecordsInASorter(t *testing.T) {
 		},
 	})
 }
+
+// Partition 2 has processed its second record but not its first, and partition 1 has read nothing. The cut must include partition 1.
+func TestCutFollowsAStragglerBeyondTheCommittedOffset(t *testing.T) {
+	check(t, Case{
+		Partitions: 3, Tail: 1, Schedule: 491196, Raises: 736,
+		Program: model.Program{
+			0:  {Op: "From", Salt: 65, Disorder: 10},
+			1:  {Op: "GroupBy", In: []int{0}, Salt: 435},
+			2:  {Op: "GroupBy", In: []int{0}, Salt: 54},
+			3:  {Op: "Aggregate", In: []int{1, 2}, Salt: 35, Fold: "Chain", Windows: model.Windows{Kind: "Hopping", Size: 20, Advance: 20, OnClose: true}},
+			4:  {Op: "MapRows", In: []int{3}, Salt: 196},
+			5:  {Op: "Updates", In: []int{4}, Salt: 937},
+			6:  {Op: "Repartition", In: []int{5}, Salt: 244},
+			7:  {Op: "Repartition", In: []int{6}, Salt: 512},
+			8:  {Op: "To", In: []int{3}, Salt: 124},
+			9:  {Op: "To", In: []int{7}, Salt: 113},
+			10: {Op: "Aggregate", In: []int{1}, Salt: 220, Fold: "Min", Windows: model.Windows{Kind: "Hopping", Size: 20, Advance: 20, OnClose: true}},
+			11: {Op: "To", In: []int{10}, Salt: 781},
+		},
+		Input: []model.Event{
+			{Partition: 1, Key: "c", Value: "v18", Time: 1220},
+			{Partition: 2, Key: "ab", Value: "v20", Time: 1242},
+			{Partition: 2, Key: "ab", Value: "againv21", Time: 1228},
+		},
+	})
+}
